@@ -98,7 +98,7 @@ impl Jobs {
             .map(|(earlier, run)| {
                 format!(
                     "key {} runs too often for {:?}: at {}, and again at {}",
-                    run.key, run.tick, earlier.began_at, run.began_at
+                    run.key, run.tick, earlier.began_at, run.granted_at
                 )
             })
             .collect()
@@ -109,9 +109,9 @@ impl Jobs {
         let name = format!("key-{}", earlier.key);
         let mut cleared = self.cleared.iter();
         let was_cleared = cleared.any(|(key, fence)| *key == name && *fence > earlier.fence);
-        let is_over =
-            earlier.tick.is_none() && later.began_at >= earlier.began_at + SHORTEST_PERIOD;
+        // The first request of the later run may have been refused, so its time says nothing.
         let at = later.granted_at;
+        let is_over = earlier.tick.is_none() && at >= earlier.began_at + SHORTEST_PERIOD;
         let still_informed = earlier.informed.iter().filter(|(node, since)| {
             let mut restarts = scenario.incarnations[*node].iter();
             *since <= at

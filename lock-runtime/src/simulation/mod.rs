@@ -124,6 +124,12 @@ fn no_schedule_runs_a_job_too_often() {
     }
 }
 
+#[test]
+fn a_job_that_was_refused_too_early_may_run_after_its_period() {
+    let (_, failed) = run_all(&(JOBS + 883..JOBS + 884));
+    assert_none_failed(&failed, PRINTED_LINES);
+}
+
 #[cfg(feature = "remember")]
 #[test]
 fn no_schedule_gives_a_key_two_results() {
