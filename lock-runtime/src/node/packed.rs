@@ -1,5 +1,7 @@
 //! A command as a server reads it. The usual ones need no memory on the heap.
 
+use std::mem;
+
 use smallvec::SmallVec;
 
 use super::Token;
@@ -31,7 +33,7 @@ impl Packed {
     /// Begins a command. It can have 99 words.
     pub(super) fn command(&mut self, name: &str) -> &mut Self {
         (self.count_at, self.count) = (self.length + 1, 0);
-        self.put(b"*0\r\n");
+        self.grow(4).copy_from_slice(b"*0\r\n");
         self.arg(name)
     }
 
@@ -44,14 +46,20 @@ impl Packed {
         &self.buffer[..self.length]
     }
 
+    /// Adds so many bytes, and returns them.
     #[inline]
-    fn put(&mut self, bytes: &[u8]) {
-        let end = self.length + bytes.len();
-        if end > self.buffer.len() {
-            self.buffer.resize(end + INLINE, 0);
+    fn grow(&mut self, count: usize) -> &mut [u8] {
+        let start = self.length;
+        self.length += count;
+        if self.length > self.buffer.len() {
+            self.make_room();
         }
-        self.buffer[self.length..end].copy_from_slice(bytes);
-        self.length = end;
+        &mut self.buffer[start..self.length]
+    }
+
+    #[cold]
+    fn make_room(&mut self) {
+        self.buffer.resize(self.length + INLINE, 0);
     }
 
     /// Adds one word that consists of these parts.
@@ -67,13 +75,21 @@ impl Packed {
         }
         self.buffer[self.count_at] = b'0' + self.count % 10;
         let length: usize = parts.iter().map(|part| part.len()).sum();
-        self.put(b"$");
-        self.put(itoa::Buffer::new().format(length).as_bytes());
-        self.put(b"\r\n");
+        let mut digits = itoa::Buffer::new();
+        let digits = digits.format(length).as_bytes();
+        let mut rest = self.grow(digits.len() + length + "$\r\n\r\n".len());
+        let mut put = |bytes: &[u8]| {
+            let (place, after) = mem::take(&mut rest).split_at_mut(bytes.len());
+            place.copy_from_slice(bytes);
+            rest = after;
+        };
+        put(b"$");
+        put(digits);
+        put(b"\r\n");
         for part in parts {
-            self.put(part);
+            put(part);
         }
-        self.put(b"\r\n");
+        put(b"\r\n");
     }
 }
 
