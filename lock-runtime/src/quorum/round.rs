@@ -1,7 +1,7 @@
 //! One request for a lock to all nodes, with one owner token. After a split vote, an attempt needs several rounds.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::fencing::ROUNDS;
 use super::grant::Grant;
@@ -20,8 +20,8 @@ pub(super) struct Round {
     pub(super) grant: Grant,
     pub(super) wanted: Wanted,
     replies: Arc<Inbox<Count>>,
-    /// How often the lock was requested.
-    requests: AtomicU32,
+    /// A node was asked again, although it may have granted the earlier request.
+    is_unsure: AtomicBool,
 }
 
 impl Round {
@@ -44,7 +44,7 @@ impl Round {
         Ok(Self {
             grant,
             wanted: wanted.clone(),
-            requests: AtomicU32::new(0),
+            is_unsure: AtomicBool::new(false),
             replies: inbox(quorum),
         })
     }
@@ -57,13 +57,18 @@ impl Round {
     }
 
     fn request(&self, lookup: Option<Lookup>, chosen: impl Fn(usize, &Reply) -> bool) {
-        self.requests.fetch_add(1, Ordering::Relaxed);
         let action = Action::Acquire {
             ttl: self.grant.ttl,
             fence: self.grant.last_fence(),
             lookup,
         };
-        self.send(action, chosen);
+        self.send(action, |node, reply| {
+            let is_chosen = chosen(node, reply);
+            if is_chosen && matches!(reply, Some(Err(_) | Ok(Answer::Granted { .. }))) {
+                self.is_unsure.store(true, Ordering::Relaxed);
+            }
+            is_chosen
+        });
     }
 
     fn send(&self, action: Action, chosen: impl Fn(usize, &Reply) -> bool) {
@@ -100,11 +105,11 @@ impl Round {
     /// A node that has refused the lock needs no release.
     fn spare_refusing_nodes(&self) {
         // An earlier request may have taken the lock on a node that has a record now.
-        let is_first = self.requests.load(Ordering::Relaxed) == 1;
+        let is_sure = !self.is_unsure.load(Ordering::Relaxed);
         self.replies.read(|replies| {
             for (node, reply) in replies.iter().enumerate() {
                 if let (Some(Ok(Answer::Held(_))), _) | (Some(Ok(Answer::Done(_))), true) =
-                    (reply, is_first)
+                    (reply, is_sure)
                 {
                     self.grant.owner.sent_to.clear(node);
                 }
@@ -239,6 +244,7 @@ impl Round {
             quorum.fences.learn(proposal.moved_to(token));
             // A late answer to the smaller token must not count.
             self.replies = inbox(&quorum);
+            self.is_unsure.store(true, Ordering::Relaxed);
             self.request(Some(Lookup::Result(again)), |_, _| true);
             let decision = self.count().await;
             if decision != Decision::Granted {

@@ -95,3 +95,27 @@ async fn a_clearing_outlives_an_older_result_with_a_longer_life() {
         .await
         .expect("the function runs again");
 }
+
+/// Asks a node with a result twice. Returns whether it would get a release.
+async fn needs_release(loses_first_answer: bool) -> bool {
+    let node = node();
+    store(&node, result(1, HOUR)).await;
+    let round = Round::new(&quorum(&[&node]), &wanted()).unwrap();
+    assert!(!round.ask_one(0).await);
+    if loses_first_answer {
+        round.replies.reply_to(0).send(Err("no answer".into()));
+    }
+    round.ask(|_| true);
+    assert_eq!(round.decide().await, Decision::Done);
+    round.grant.owner.sent_to.contains(0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_refused_each_request_gets_no_release() {
+    assert!(!needs_release(false).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_may_have_granted_an_earlier_request_gets_a_release() {
+    assert!(needs_release(true).await);
+}
