@@ -199,9 +199,9 @@ fn wrong_records_of_jobs_are_detected() {
 fn wrong_results_are_detected() {
     // Each search begins at a seed that is likely to end it.
     for (mutant, first, expected) in [
-        (Mutant::ResultsIgnoreTheFence, 24, "different results"),
+        (Mutant::ResultsIgnoreTheFence, 270, "different results"),
         (Mutant::RefusedResultsAreConfirmed, 4, "different results"),
-        (Mutant::GrantsHideTheResult, 2, "runs again"),
+        (Mutant::GrantsHideTheResult, 12, "runs again"),
         (Mutant::RecordsAreLate, 13, "runs again"),
         (Mutant::ClearingsDoNothing, 10, "a cleared result"),
     ] {
@@ -231,7 +231,7 @@ fn a_force_release_that_deletes_the_lock_is_detected() {
 #[test]
 fn a_force_release_that_does_nothing_is_detected() {
     let expected = "after the force release";
-    assert_detected(Mutant::ForceReleaseDoesNothing, 120..400, expected);
+    assert_detected(Mutant::ForceReleaseDoesNothing, 201..480, expected);
 }
 
 #[test]
