@@ -10,6 +10,12 @@ fail() {
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
+# The compiler is faster with huge pages. Redis reads this variable too, so tests must not get it.
+with_huge_pages() {
+    if [[ -d /sys/kernel/mm/transparent_hugepage ]]; then local -x MALLOC_CONF=thp:always,metadata_thp:always; fi
+    "$@"
+}
+
 # Prints the features of lock-runtime, one in each line: features_of WORKSPACE
 features_of() {
     cargo metadata --manifest-path "$1/Cargo.toml" --format-version 1 --no-deps |

@@ -77,8 +77,9 @@ impl Workspace {
             .args(arguments)
             .args(["--offline", "--workspace", "--quiet"])
             .current_dir(&self.directory)
-            .args(["--target", &host()])
-            .env("CARGO_TARGET_DIR", target().join("tests/trybuild"))
+            // `scripts/test more features` needs the same dependencies.
+            .env("CARGO_TARGET_DIR", target().join("checks"))
+            .env("CARGO_PROFILE_DEV_DEBUG", "false")
             .env("CARGO_TERM_COLOR", "never")
             .env_remove("RUSTFLAGS")
             .env_remove("CARGO_ENCODED_RUSTFLAGS")
@@ -95,17 +96,6 @@ fn repository() -> &'static Path {
 fn target() -> &'static Path {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     temporary.parent().expect("the target directory")
-}
-
-/// The target triple. `trybuild` sets it too, and only then both use the same directory.
-fn host() -> String {
-    let version = Command::new("rustc")
-        .arg("-vV")
-        .output()
-        .expect("rustc runs");
-    let version = String::from_utf8(version.stdout).expect("the version is UTF-8");
-    let host = version.lines().find_map(|line| line.strip_prefix("host: "));
-    host.expect("rustc reports its host").to_owned()
 }
 
 fn source(name: &str) -> String {
