@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Quorum;
+use super::rules::votes::majority;
 use crate::key::LockKey;
 use crate::node::{Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, NodeError};
 
@@ -56,7 +57,7 @@ impl Quorum {
             let taken = answers.into_iter().map(|answer| answer.map(Taken::from));
             return taken.collect();
         };
-        let again = request(longest, Some(owner));
+        let again = request(longest, Some(owner.clone()));
         let ends_sooner = |answer: &Result<Option<Holder>, NodeError>| match answer {
             Ok(Some(holder)) => holder.remaining.is_some_and(|time| time < longest),
             Ok(None) => true,
@@ -69,19 +70,41 @@ impl Quorum {
                 Box::pin(ready(Ok(None)))
             }
         });
-        let both = answers.iter().zip(refused.await);
-        both.map(|(first, again)| {
-            let is_refused = ends_sooner(first);
-            let first = first.clone()?;
-            if !is_refused {
-                return Ok(Taken::from(first));
+        let refused = refused.await;
+        let both = || answers.iter().zip(&refused);
+        let marks = both().map(|answers| match answers {
+            (Ok(first), Ok(again)) => {
+                let found = again.as_ref().or(first.as_ref());
+                Some(found.map_or(&owner, |holder| &holder.owner).as_bytes())
             }
-            // Another client may have acquired the lock in between. Then it was taken from that client.
-            let owner = first.or(again?).map(|holder| holder.owner);
-            let free_in = longest;
-            Ok(Taken { owner, free_in })
-        })
-        .collect()
+            _ => None,
+        });
+        let marks: Vec<_> = marks.collect();
+        // If all nodes have answered, the holder was marked on each node where it had the lock.
+        let survivor = survivor(&answers, &marks).filter(|_| marks.contains(&None));
+        both()
+            .zip(&marks)
+            .map(|((first, again), mark)| {
+                if survivor
+                    .zip(*mark)
+                    .is_some_and(|(survivor, mark)| survivor != mark)
+                {
+                    return Err(
+                        "another client had the lock there, and its release lets the holder renew"
+                            .into(),
+                    );
+                }
+                let is_refused = ends_sooner(first);
+                let first = first.clone()?;
+                if !is_refused {
+                    return Ok(Taken::from(first));
+                }
+                // Another client may have acquired the lock in between. Then it was taken from that client.
+                let owner = first.or(again.clone()?).map(|holder| holder.owner);
+                let free_in = longest;
+                Ok(Taken { owner, free_in })
+            })
+            .collect()
     }
 
     /// An operator can wait longer than a call.
@@ -114,4 +137,25 @@ fn strongest(
     let strongest = holders().max_by_key(|holder| by(holder).count())?;
     let times = by(strongest).map(|holder| holder.remaining.unwrap_or(max_ttl));
     Some((strongest.owner.clone(), times.max().unwrap_or(max_ttl)))
+}
+
+/// An owner that may hold the lock, and could get a majority again. `marks`: whose name the mark of each node has.
+///
+/// Only the marks with its own name stop it, because the release of another client deletes the mark of that client.
+fn survivor<'a>(
+    answers: &'a [Result<Option<Holder>, NodeError>],
+    marks: &[Option<&[u8]>],
+) -> Option<&'a [u8]> {
+    let needed = majority(answers.len());
+    let unknown = answers.iter().filter(|answer| answer.is_err()).count();
+    let owners = answers
+        .iter()
+        .flatten()
+        .flatten()
+        .map(|holder| holder.owner.as_bytes());
+    owners.clone().find(|owner| {
+        let held = owners.clone().filter(|other| other == owner).count();
+        let unmarked = marks.iter().filter(|mark| **mark != Some(owner)).count();
+        held + unknown >= needed && unmarked >= needed
+    })
 }

@@ -260,6 +260,24 @@ async fn force_release_needs_a_majority() {
     .await;
 }
 
+/// The first node may have the lock for either owner. A release of the other one would give it a majority again.
+#[tokio::test]
+async fn the_mark_of_another_client_does_not_count() {
+    let fleet = Fleet::start(3);
+    let operator = fleet.patient_manager().await;
+    let servers = fleet.servers();
+    servers[0].kill();
+    servers[1].command::<()>(&["SET", "k", "holder", "EX", "600"]);
+    servers[2].command::<()>(&["SET", "k", "attempt", "EX", "600"]);
+    let forced = force_release(&operator, "k").await;
+    assert!(!forced.is_complete(), "{forced}");
+    assert!(forced.to_string().contains("another client"), "{forced}");
+
+    servers[2].command::<()>(&["DEL", "k"]);
+    let forced = force_release(&operator, "k").await;
+    assert!(forced.is_complete(), "{forced}");
+}
+
 /// The operator cannot reach the first node, and the second one has lost the key.
 /// If a renewal could write that key again, the holder would keep a majority.
 #[tokio::test]
