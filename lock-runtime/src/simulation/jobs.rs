@@ -4,6 +4,8 @@
 //! client had the lock there. After a majority was informed, no majority of the nodes may grant the lock to a later
 //! caller for the same tick or period. A node that loses its data is not informed any more.
 
+use std::collections::BTreeSet;
+
 use super::scenario::Scenario;
 use crate::node::Token;
 
@@ -21,7 +23,7 @@ struct Run {
     key: usize,
     /// `None`: the job has `every`.
     tick: Option<u64>,
-    /// When its first request was sent. A period begins then.
+    /// When its first request was queued. A period begins then.
     began_at: u64,
     /// When a majority of the nodes had granted the lock.
     granted_at: u64,
@@ -117,10 +119,12 @@ impl Jobs {
             *since <= at
                 && !restarts.any(|next| !next.keeps_data && (*since..=at).contains(&next.from))
         });
+        // A node may get the same release several times.
+        let still_informed: BTreeSet<_> = still_informed.map(|(node, _)| node).collect();
         let majority = scenario.nodes / 2 + 1;
         earlier.succeeded_at.is_some()
             && !was_cleared
             && !is_over
-            && still_informed.count() >= majority
+            && still_informed.len() >= majority
     }
 }

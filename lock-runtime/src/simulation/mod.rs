@@ -125,9 +125,21 @@ fn no_schedule_runs_a_job_too_often() {
 }
 
 #[test]
-fn a_job_that_was_refused_too_early_may_run_after_its_period() {
-    let (_, failed) = run_all(&(JOBS + 883..JOBS + 884));
-    assert_none_failed(&failed, PRINTED_LINES);
+fn rare_schedules_break_no_promise() {
+    for seed in [
+        // A paused client resumes in the last millisecond of its lease.
+        25_671,
+        // A forced release finds the attempt of another client on a node.
+        26_732,
+        // A job is refused before the end of its period, and granted after it.
+        JOBS + 883,
+        // A job is paused before its first request leaves.
+        JOBS + 6_300,
+        // One node gets a record twice, and the others lose it.
+        JOBS + 35_768,
+    ] {
+        assert_none_failed(&run_all(&(seed..seed + 1)).1, PRINTED_LINES);
+    }
 }
 
 #[cfg(feature = "remember")]

@@ -133,6 +133,11 @@ impl Node for SimulatedNode {
     }
 
     fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+        if matches!(request.action, Action::Acquire { .. } | Action::Look) {
+            // The attempt has begun, even if the client is paused before the request leaves.
+            let (owner, recorder) = (&request.owner, &mut self.shared.network().recorder);
+            recorder.attempt(self.client, &owner.token, &owner.key, self.clock.now());
+        }
         let (node, request) = (self.clone(), Arc::clone(request));
         let execution = async move {
             let answer = node.execute(&request, reply.node());

@@ -178,7 +178,7 @@ impl Recorder {
     }
 
     /// Finds the attempt of a token, or creates it.
-    fn attempt(&mut self, client: usize, token: &Token, key: &str, now: u64) -> usize {
+    pub(super) fn attempt(&mut self, client: usize, token: &Token, key: &str, now: u64) -> usize {
         self.find_attempt(token).unwrap_or_else(|| {
             let key = key.trim_start_matches("key-").parse();
             self.attempts.push(Attempt {
@@ -188,7 +188,7 @@ impl Recorder {
                 proposed_fences: Vec::new(),
                 grants: Vec::new(),
                 began_at: now,
-                sent_at: now,
+                sent_at: 0,
                 is_released: false,
             });
             self.attempts.len() - 1

@@ -125,6 +125,8 @@ impl World {
             Event::Resume { client } => {
                 let mut network = self.shared.network();
                 network.recorder.note(now, client, None, "resumes", 0, 0);
+                // Now it reads the messages that arrived in the pause.
+                network.recorder.message_received(client, now);
                 drop(network);
                 self.run_client(client, now);
             }
