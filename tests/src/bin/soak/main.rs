@@ -139,12 +139,13 @@ async fn soak(options: Options) -> Outcome {
     let workload = Arc::new(Workload::new(&fleet, None));
     let waiting = workload.waiters().await;
     workload.use_keys(0..WARM_UP).await;
-    drop((waiting, workload));
+    let were_waiting = waiting.stop().await;
+    drop(workload);
     let before = Resources::measure(&fleet, &[], None, patience).await;
     println!("without managers: {before}");
 
     let workload = Arc::new(Workload::new(&fleet, options.leak));
-    let (leases, mut waiters) = workload.waiters().await;
+    let waiters = workload.waiters().await;
     let start = Instant::now();
     let part = options.keys / PARTS;
     let mut used = 0;
@@ -169,11 +170,11 @@ async fn soak(options: Options) -> Outcome {
     if failures * 100 > used * FAILURES_ALLOWED {
         faults.push(format!("void: {failures} of {used} calls failed"));
     }
-    if waiters.try_join_next().is_some() {
+    if !(waiters.stop().await && were_waiting) {
         faults.push("void: a task that waits for a key that is held has ended".to_owned());
     }
 
-    drop((leases, waiters, workload));
+    drop(workload);
     // Servers keep the scripts, and some memory for them.
     let nothing = Resources {
         scripts: last.scripts,

@@ -51,6 +51,27 @@ impl Leak {
     }
 }
 
+/// The held locks, and the tasks that wait for one of them.
+pub(crate) struct Waiters {
+    tasks: JoinSet<()>,
+    leases: Vec<Lease>,
+}
+
+impl Waiters {
+    /// Stops the tasks and releases the locks. Returns whether all tasks were still waiting.
+    ///
+    /// The tasks must end first, or one of them would rightly get the released lock.
+    pub(crate) async fn stop(mut self) -> bool {
+        self.tasks.abort_all();
+        let mut were_waiting = true;
+        while let Some(ended) = self.tasks.join_next().await {
+            were_waiting &= ended.is_err_and(|error| error.is_cancelled());
+        }
+        drop(self.leases);
+        were_waiting
+    }
+}
+
 /// The managers of two replicas of a service.
 pub(crate) struct Workload {
     pub(crate) managers: [LockManager; 2],
@@ -78,24 +99,23 @@ impl Workload {
         &self.managers[1]
     }
 
-    /// Holds a lock in each manager, and starts the tasks that wait for one of them. They wait until they are
-    /// dropped.
-    pub(crate) async fn waiters(&self) -> (Vec<Lease>, JoinSet<()>) {
+    /// Holds a lock in each manager, and starts the tasks that wait for one of them.
+    pub(crate) async fn waiters(&self) -> Waiters {
         let [first_manager, second_manager] = &self.managers;
         let mut leases = Vec::new();
         for (locks, key) in [(first_manager, STEADY), (second_manager, BUSY)] {
             let lease = locks.lock(key).ttl(TTL).wait(DEADLINE).acquire().await;
             leases.push(lease.expect("the lock is free"));
         }
-        let mut waiters = JoinSet::new();
+        let mut tasks = JoinSet::new();
         for _ in 0..WAITERS {
             let request = first_manager.lock(BUSY).ttl(TTL).wait_forever();
-            waiters.spawn(async move {
+            tasks.spawn(async move {
                 let lease = request.acquire().await;
                 panic!("a lock that is held was acquired: {lease:?}");
             });
         }
-        (leases, waiters)
+        Waiters { tasks, leases }
     }
 
     pub(crate) fn acquisitions(&self) -> u64 {
