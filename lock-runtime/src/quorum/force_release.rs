@@ -9,6 +9,9 @@ use super::rules::votes::majority;
 use crate::key::LockKey;
 use crate::node::{Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, NodeError};
 
+/// The holder that a forced release has found on one node.
+type Answer = Result<Option<Holder>, NodeError>;
+
 /// The result on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
@@ -58,53 +61,15 @@ impl Quorum {
             return taken.collect();
         };
         let again = request(longest, Some(owner.clone()));
-        let ends_sooner = |answer: &Result<Option<Holder>, NodeError>| match answer {
-            Ok(Some(holder)) => holder.remaining.is_some_and(|time| time < longest),
-            Ok(None) => true,
-            Err(_) => false,
-        };
+
         let refused = self.ask_all(again.deadline, |node, position| {
-            if ends_sooner(&answers[position]) {
+            if ends_before(&answers[position], longest) {
                 node.force_release(Arc::clone(&again))
             } else {
                 Box::pin(ready(Ok(None)))
             }
         });
-        let refused = refused.await;
-        let both = || answers.iter().zip(&refused);
-        let marks = both().map(|answers| match answers {
-            (Ok(first), Ok(again)) => {
-                let found = again.as_ref().or(first.as_ref());
-                Some(found.map_or(&owner, |holder| &holder.owner).as_bytes())
-            }
-            _ => None,
-        });
-        let marks: Vec<_> = marks.collect();
-        // If all nodes have answered, the holder was marked on each node where it had the lock.
-        let survivor = survivor(&answers, &marks).filter(|_| marks.contains(&None));
-        both()
-            .zip(&marks)
-            .map(|((first, again), mark)| {
-                if survivor
-                    .zip(*mark)
-                    .is_some_and(|(survivor, mark)| survivor != mark)
-                {
-                    return Err(
-                        "another client had the lock there, and its release lets the holder renew"
-                            .into(),
-                    );
-                }
-                let is_refused = ends_sooner(first);
-                let first = first.clone()?;
-                if !is_refused {
-                    return Ok(Taken::from(first));
-                }
-                // Another client may have acquired the lock in between. Then it was taken from that client.
-                let owner = first.or(again.clone()?).map(|holder| holder.owner);
-                let free_in = longest;
-                Ok(Taken { owner, free_in })
-            })
-            .collect()
+        results(&answers, &refused.await, &owner, longest)
     }
 
     /// An operator can wait longer than a call.
@@ -124,11 +89,59 @@ impl From<Option<Holder>> for Taken {
     }
 }
 
+/// Whether the node would accept a renewal within this time.
+fn ends_before(answer: &Answer, time: Duration) -> bool {
+    match answer {
+        Ok(Some(holder)) => holder.remaining.is_some_and(|remaining| remaining < time),
+        Ok(None) => true,
+        Err(_) => false,
+    }
+}
+
+/// Combines both answers of each node. The second request has refused `owner` for the time `longest`.
+fn results(
+    first: &[Answer],
+    second: &[Answer],
+    owner: &LockOwner,
+    longest: Duration,
+) -> Vec<Result<Taken, NodeError>> {
+    let both = || first.iter().zip(second);
+    let marks = both().map(|answers| match answers {
+        (Ok(first), Ok(second)) => {
+            let found = second.as_ref().or(first.as_ref());
+            Some(found.map_or(owner, |holder| &holder.owner).as_bytes())
+        }
+        _ => None,
+    });
+    let marks: Vec<_> = marks.collect();
+    // If all nodes have answered, the holder was marked on each node where it had the lock.
+    let survivor = survivor(first, &marks).filter(|_| marks.contains(&None));
+    let results = both()
+        .zip(marks)
+        .map(|((first, second), mark)| match (survivor, mark) {
+            (Some(survivor), Some(mark)) if survivor != mark => Err(
+                "another client had the lock there, and its release lets the holder renew".into(),
+            ),
+            _ => taken(first, second, longest),
+        });
+    results.collect()
+}
+
+fn taken(first: &Answer, second: &Answer, longest: Duration) -> Result<Taken, NodeError> {
+    let found = first.clone()?;
+    if !ends_before(first, longest) {
+        return Ok(Taken::from(found));
+    }
+    // Another client may have acquired the lock in between. Then it was taken from that client.
+    let owner = found.or(second.clone()?).map(|holder| holder.owner);
+    Ok(Taken {
+        owner,
+        free_in: longest,
+    })
+}
+
 /// The owner that has the lock on most nodes, and the longest time for which it may use the lock.
-fn strongest(
-    answers: &[Result<Option<Holder>, NodeError>],
-    max_ttl: Duration,
-) -> Option<(LockOwner, Duration)> {
+fn strongest(answers: &[Answer], max_ttl: Duration) -> Option<(LockOwner, Duration)> {
     let holders = || answers.iter().flatten().flatten();
     let by = |holder: &Holder| {
         let owner = holder.owner.clone();
@@ -142,10 +155,7 @@ fn strongest(
 /// An owner that may hold the lock, and could get a majority again. `marks`: whose name the mark of each node has.
 ///
 /// Only the marks with its own name stop it, because the release of another client deletes the mark of that client.
-fn survivor<'a>(
-    answers: &'a [Result<Option<Holder>, NodeError>],
-    marks: &[Option<&[u8]>],
-) -> Option<&'a [u8]> {
+fn survivor<'a>(answers: &'a [Answer], marks: &[Option<&[u8]>]) -> Option<&'a [u8]> {
     let needed = majority(answers.len());
     let unknown = answers.iter().filter(|answer| answer.is_err()).count();
     let owners = answers
