@@ -34,6 +34,17 @@ async fn rerun_needs_yes_and_a_job_that_is_not_running() {
 }
 
 #[test]
+fn an_unreadable_record_blocks_its_job_until_rerun() {
+    let site = Site::start(1);
+    site.fleet.servers()[0].command::<()>(&["SET", "{shop:k}:lock-record", "1 2 x", "EX", "600"]);
+    let (output, error) = site.assert("$RUN --tick 7 -- echo ran", 65);
+    assert_eq!(output, "");
+    assert!(error.contains("unreadable record"), "{error}");
+    site.assert("lockctl rerun k --yes", 0);
+    assert_eq!(site.assert("$RUN --tick 7 -- echo ran", 0).0, "ran\n");
+}
+
+#[test]
 fn check_reports_its_findings_as_json() {
     let fleet = lock_tests::Fleet::of([lock_tests::RedisServer::options()
         .everything_permitted()
