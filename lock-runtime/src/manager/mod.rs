@@ -219,6 +219,8 @@ impl LockManager {
     /// - Any string under this key is treated as a lock and removed. Call [`inspect`](Self::inspect) first.
     /// - Later fencing tokens are still larger.
     /// - Clients in other languages lose the lock too. It is then free when its TTL is over.
+    /// - If all nodes that answer have lost the key, the lock [looks free](ForceRelease::was_free), and its holder keeps
+    ///   it. Call this again after the next renewal, which restores the key.
     /// - Replicas do not confirm this. After a failover at that moment, the old holder may have the lock again.
     ///
     /// It takes at most eight `node_timeout`s or two seconds, whichever is longer. Dropping the future does not stop

@@ -278,6 +278,28 @@ async fn the_mark_of_another_client_does_not_count() {
     assert!(forced.is_complete(), "{forced}");
 }
 
+#[tokio::test]
+async fn a_lock_that_all_nodes_have_lost_is_found_after_its_renewal() {
+    let fleet = Fleet::start(3);
+    let (holder, operator) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let request = holder.lock("k").ttl(Duration::from_secs(60)).extend(false);
+    let lease = request.acquire().await.expect("the lock is free");
+    eventually(DEADLINE, "all nodes have the lock", || {
+        fleet.nodes_with("k") == 3
+    })
+    .await;
+    for server in fleet.servers() {
+        server.command::<()>(&["DEL", "k"]);
+    }
+    let forced = force_release(&operator, "k").await;
+    assert!(forced.was_free(), "{forced}");
+
+    lease.extend().await.expect("the renewal restores the key");
+    let forced = force_release(&operator, "k").await;
+    assert!(forced.is_complete() && !forced.was_free(), "{forced}");
+    lease.extend().await.expect_err("the lock was taken");
+}
+
 /// The operator cannot reach the first node, and the second one has lost the key.
 /// If a renewal could write that key again, the holder would keep a majority.
 #[tokio::test]
