@@ -7,7 +7,7 @@ use lock_tests::{
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Longer than any test takes, so a key that is gone was released and did not expire.
 const TTL: Duration = Duration::from_secs(60);
@@ -116,17 +116,26 @@ async fn after_a_function_returns_its_lease() {
     fleet.assert_no_keys("*").await;
 }
 
-/// Runs the call again and again, and drops it after 0, 1, 2, … polls until it ends. Returns how often it was dropped.
+/// Runs the call again and again, and drops it after 0, 1, 2, … polls until it ends.
 ///
 /// After each drop, the call runs to its end. It waits for the lock, so it fails if the dropped call still holds it.
-async fn drop_after_each_poll<T>(fleet: &Fleet, call: impl AsyncFn() -> T) -> usize {
-    for polls in 0..MAX_POLLS {
+///
+/// A call does not suspend for an answer that has already arrived. So if it ends within fewer than `least` polls, that
+/// step is repeated.
+async fn drop_after_each_poll<T>(fleet: &Fleet, least: usize, call: impl AsyncFn() -> T) {
+    let started = Instant::now();
+    let mut polls = 0;
+    while polls < MAX_POLLS {
         let output = dropped_after(polls, call()).await;
         fleet.assert_no_key_without_ttl();
-        if output.is_some() {
-            return polls;
+        match output {
+            Some(_) if polls >= least => return,
+            Some(_) => assert!(started.elapsed() < DEADLINE, "dropped only {polls} times"),
+            None => {
+                call().await;
+                polls += 1;
+            }
         }
-        call().await;
         fleet.assert_no_keys("k*").await;
     }
     panic!("the call did not end after {MAX_POLLS} polls");
@@ -136,19 +145,18 @@ async fn drop_after_each_poll<T>(fleet: &Fleet, call: impl AsyncFn() -> T) -> us
 async fn after_an_acquire_is_dropped_at_any_await() {
     let fleet = Fleet::start(5);
     let locks = fleet.ready_manager().await;
-    let dropped = drop_after_each_poll(&fleet, async || {
+    drop_after_each_poll(&fleet, 2, async || {
         let lease = request(&locks).wait(DEADLINE).acquire().await;
         lease.expect("acquired").release().await.expect("released");
     })
     .await;
-    assert!(dropped >= 2, "dropped only {dropped} times");
 }
 
 #[tokio::test]
 async fn after_a_guarded_call_is_dropped_at_any_await() {
     let fleet = Fleet::start(5);
     let locks = fleet.ready_manager().await;
-    let dropped = drop_after_each_poll(&fleet, async || {
+    drop_after_each_poll(&fleet, 3, async || {
         let body = |_| tokio::task::yield_now();
         request(&locks)
             .wait(DEADLINE)
@@ -157,14 +165,13 @@ async fn after_a_guarded_call_is_dropped_at_any_await() {
             .expect("acquired");
     })
     .await;
-    assert!(dropped >= 3, "dropped only {dropped} times");
 }
 
 #[tokio::test]
 async fn after_a_call_with_several_keys_is_dropped_at_any_await() {
     let fleet = Fleet::start(3);
     let locks = fleet.ready_manager().await;
-    drop_after_each_poll(&fleet, async || {
+    drop_after_each_poll(&fleet, 2, async || {
         let request = locks.lock_all(["k1", "k2", "k3"]).ttl(TTL).wait(DEADLINE);
         let lease = request.acquire().await.expect("acquired");
         lease.release().await.expect("released");
