@@ -9,8 +9,11 @@ use lock_tests::processes::Peer;
 use std::process::Command;
 use tempfile::TempDir;
 
+/// With few other products, the scarce one gets an eighth of the orders. So it also sells out in a short, slow run.
+const PRODUCTS: i64 = 5;
+
 /// The stock of all products before the run.
-const INITIAL_STOCK: i64 = 20 * 1_000_000 + 10;
+const INITIAL_STOCK: i64 = PRODUCTS * 1_000_000 + 10;
 
 struct Outcome {
     code: Option<i32>,
@@ -76,6 +79,7 @@ impl Outcome {
 async fn run(arguments: &[&str]) -> Outcome {
     let directory = TempDir::with_prefix("lock-tests-").expect("a temporary directory");
     let mut command = Command::new(env!("CARGO_BIN_EXE_load"));
+    command.args(["--products", &PRODUCTS.to_string()]);
     command.args(arguments).arg("--to").arg(directory.path());
     let (status, lines) = Peer::start(command).finish_within(6 * DEADLINE).await;
     Outcome {
