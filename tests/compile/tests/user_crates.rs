@@ -1,7 +1,7 @@
 //! The attribute compiles in other crates, with every edition, strict lints and shadowed names.
 //!
 //! The tests write these crates to the target directory, and run `cargo` on them. They share compiled dependencies with
-//! `trybuild`.
+//! `scripts/test more features`.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -110,7 +110,7 @@ A lock needs the votes of more than half of the servers. **If fewer than half of
 
 **If half of the servers or more fail**, or the only one, the table shows the result:
 
-- `NoQuorum` and `Busy` are returned after `wait` and one `node_timeout` at most. A new process also waits for its [first connections](redis.md#the-first-connection).
+- `NoQuorum` and `Busy` are returned after `wait` and one `node_timeout` at most. A split vote [takes longer](guarantees.md#promises). A new process also waits for its [first connections](redis.md#the-first-connection).
 - `Unreachable` and `NotOwner` are errors of `lease.release()`. A guarded function logs them, and returns its result.
 - `Lost` is returned when the lock expires. The function is stopped before its next step.
 - No call hangs, and no password appears in an error or in the log.
