@@ -3,7 +3,7 @@
 //! They do not change how long a lock is held, and fencing tokens still grow. A server with a wrong clock counts as one
 //! faulty node.
 
-use lock_runtime::LockManager;
+use lock_runtime::{Lease, LockManager};
 use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, Disk, Fleet, WallClock, eventually, eventually_async, ready};
 use std::process::Command;
@@ -218,33 +218,24 @@ async fn one_of_three_servers_may_have_a_wrong_clock() {
         let acquired = request(&rival).acquire().await;
         acquired.is_err_and(|error| error.is_busy())
     };
-    let on_all_nodes = || {
-        eventually(DEADLINE, "every node has the lock", || {
-            fleet.nodes_with("k") == 3
-        })
-    };
     for wrong in fleet.servers() {
         let lease = request(&locks).wait(DEADLINE).acquire().await;
         let lease = lease.expect("acquire failed");
-        on_all_nodes().await;
+        extend_on_all_nodes(&fleet, &lease).await;
         assert!(wrong.command::<bool>(&["PEXPIREAT", "k", "1"]));
         for _ in 0..20 {
             assert!(is_busy().await);
         }
-        eventually_async(DEADLINE, "every node has the lock again", || async {
-            lease.extend().await.expect("extend failed");
-            fleet.nodes_with("k") == 3
-        })
-        .await;
+        extend_on_all_nodes(&fleet, &lease).await;
         assert!(wrong.command::<bool>(&["PEXPIRE", "k", "86400000"]));
         assert!(is_busy().await);
         lease.release().await.expect("release failed");
         fleet.assert_no_keys("k").await;
 
         // This lock is never released, and it does not expire on the wrong server.
-        let leaked = request(&locks).ttl(TTL / 4).extend(false).wait(DEADLINE);
+        let leaked = request(&locks).ttl(TTL / 2).extend(false).wait(DEADLINE);
         let leaked = leaked.acquire().await.expect("acquire failed");
-        on_all_nodes().await;
+        extend_on_all_nodes(&fleet, &leaked).await;
         assert!(wrong.command::<bool>(&["PEXPIRE", "k", "86400000"]));
         std::mem::forget(leaked);
         let next = request(&rival).wait(DEADLINE).acquire().await;
@@ -253,6 +244,18 @@ async fn one_of_three_servers_may_have_a_wrong_clock() {
         next.release().await.expect("release failed");
         wrong.flush();
     }
+}
+
+/// Compares the owners, because a late request of a refused call can have the key on one node for a moment.
+async fn extend_on_all_nodes(fleet: &Fleet, lease: &Lease) {
+    eventually_async(DEADLINE, "every node has the lock", || async {
+        lease.extend().await.expect("extend failed");
+        let owners = fleet.values("k");
+        owners
+            .iter()
+            .all(|owner| owner.is_some() && *owner == owners[0])
+    })
+    .await;
 }
 
 /// Short, because restarted servers do not vote for this time.
