@@ -3,7 +3,7 @@
 use lock_runtime::{LockError, LockManager, LockRequest};
 use lock_tests::version::{acquire_command, is_before_7};
 use lock_tests::{
-    DEADLINE, Fleet, Mode, RedisServer, cycle, dropped_after, eventually, eventually_async,
+    DEADLINE, Fleet, Mode, Proxy, RedisServer, cycle, dropped_after, eventually, eventually_async,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -339,7 +339,11 @@ async fn after_a_connection_closes_before_the_answer() {
         let both_cut = format!("both nodes closed a connection after {word}");
         eventually_async(DEADLINE, &both_cut, || async {
             cycle(&locks, "k", TTL).await;
-            proxies.iter().all(|proxy| proxy.cuts() == cuts)
+            let found: Vec<_> = proxies.iter().map(Proxy::cuts).collect();
+            if found == [cuts; 2] {
+                return Ok(());
+            }
+            Err(format!("{found:?} cuts; {}", locks.check().await))
         })
         .await;
         fleet.assert_no_keys("*").await;

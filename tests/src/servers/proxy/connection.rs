@@ -36,20 +36,6 @@ struct Chunk {
     bytes: Vec<u8>,
 }
 
-/// Why the proxy has to reset a connection.
-enum ResetReason {
-    /// [`Mode::CutAfter`] applies, and the server has executed the request.
-    Cut,
-    /// One of the two connections failed.
-    Error,
-}
-
-impl From<io::Error> for ResetReason {
-    fn from(_: io::Error) -> Self {
-        Self::Error
-    }
-}
-
 impl Connection {
     pub(super) async fn run(
         self,
@@ -72,12 +58,12 @@ impl Connection {
             }
             outcome = self.copy(&mut client, server, &mut upstream) => Some(outcome),
         };
-        match outcome {
-            Some(Ok(())) => return,
-            Some(Err(ResetReason::Cut)) => {
-                self.counts.cuts.fetch_add(1, Ordering::SeqCst);
-            }
-            Some(Err(ResetReason::Error)) | None => {}
+        // The cut has used up one of its `times`, even if the client or the server closed first.
+        if self.cut.load(Ordering::SeqCst) {
+            self.counts.cuts.fetch_add(1, Ordering::SeqCst);
+        }
+        if let Some(Ok(())) = outcome {
+            return;
         }
         for stream in [Some(client), upstream].into_iter().flatten() {
             // This fails only if the socket is closed already.
@@ -91,7 +77,7 @@ impl Connection {
         client: &mut TcpStream,
         server: SocketAddr,
         upstream: &mut Option<TcpStream>,
-    ) -> Result<(), ResetReason> {
+    ) -> io::Result<()> {
         client.set_nodelay(true)?;
         self.wait_until_open(Direction::Requests).await;
         let upstream = upstream.insert(TcpStream::connect(server).await?);
@@ -111,14 +97,10 @@ impl Connection {
         direction: Direction,
         from: ReadHalf<'_>,
         to: WriteHalf<'_>,
-    ) -> Result<(), ResetReason> {
+    ) -> io::Result<()> {
         let (queue, arrivals) = mpsc::channel(IN_FLIGHT);
         tokio::try_join!(
-            async {
-                self.read(direction, from, queue)
-                    .await
-                    .map_err(ResetReason::from)
-            },
+            self.read(direction, from, queue),
             self.write(direction, arrivals, to),
         )?;
         Ok(())
@@ -152,7 +134,7 @@ impl Connection {
         direction: Direction,
         mut arrivals: mpsc::Receiver<Chunk>,
         mut to: WriteHalf<'_>,
-    ) -> Result<(), ResetReason> {
+    ) -> io::Result<()> {
         let mut tail = Vec::new();
         while let Some(Chunk { due, bytes }) = arrivals.recv().await {
             tokio::time::sleep_until(due).await;
@@ -169,7 +151,7 @@ impl Connection {
                 .fetch_add(bytes.len() as u64, Ordering::SeqCst);
         }
         if direction == Direction::Answers && self.cut.load(Ordering::SeqCst) {
-            return Err(ResetReason::Cut);
+            return Err(io::ErrorKind::ConnectionReset.into());
         }
         self.wait_until_open(direction).await;
         to.shutdown().await?;
@@ -179,11 +161,7 @@ impl Connection {
     /// Sends a last request to the server, and closes that direction.
     ///
     /// The server closes its side only after it has executed the request. The other direction then resets the client.
-    async fn send_last_request(
-        &self,
-        request: &[u8],
-        mut to: WriteHalf<'_>,
-    ) -> Result<(), ResetReason> {
+    async fn send_last_request(&self, request: &[u8], mut to: WriteHalf<'_>) -> io::Result<()> {
         self.cut.store(true, Ordering::SeqCst);
         to.write_all(request).await?;
         self.counts
