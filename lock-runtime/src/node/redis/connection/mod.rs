@@ -4,7 +4,7 @@
 //! arrives after the request that took the lock.
 //!
 //! If the connection is idle, the caller writes its request itself, and the task is not woken. With more requests, the task
-//! is faster, because it writes many in one system call.
+//! is faster, because it writes many in one system call. So it also writes if many callers have just got their answers.
 
 mod address;
 mod answers;
@@ -128,7 +128,8 @@ struct Outbox {
     written_at: Option<Instant>,
     /// The task wakes up before the deadline of a new request.
     has_alarm: bool,
-
+    /// Many answers arrived at once, so more requests are about to follow the next one.
+    is_crowded: bool,
     /// Why the connection was closed.
     closed: Option<RedisError>,
 }
@@ -190,7 +191,7 @@ impl Connection {
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
         outbox.bytes.extend_from_slice(command);
         outbox.callers.push_back(Caller::Lock(server, request));
-        if before == 0 && needs_task && outbox.write() {
+        if before == 0 && needs_task && !outbox.is_crowded && outbox.write() {
             needs_task = !outbox.has_alarm;
         }
         drop(outbox);

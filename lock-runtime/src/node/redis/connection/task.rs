@@ -23,6 +23,9 @@ const BUFFER: usize = 1 << 16;
 /// How often a connection reads in one turn. So a server that never stops sending cannot delay renewals.
 const READS: usize = 4;
 
+/// One caller gets fewer answers in one read, even from a server that is behind the majority.
+pub(super) const CROWD: usize = 8;
+
 /// The error after [`Patience::closed`].
 pub(super) const SILENT: &str = "no answer for too long";
 
@@ -45,6 +48,7 @@ where
         is_flushed: true,
         reading: vec![0; 1 << 14].into(),
         answers: Answers::default(),
+        last_answers: 0,
         patience,
         silent_since: None,
         alarm: Box::pin(sleep(patience.silent)),
@@ -62,6 +66,8 @@ struct Task<S, H> {
     is_flushed: bool,
     reading: Box<[u8]>,
     answers: Answers,
+    /// How many answers the last read has delivered.
+    last_answers: usize,
     in_flight: InFlight,
     patience: Patience,
     /// `None`: no caller waits, or the server has just answered.
@@ -117,6 +123,7 @@ where
             let mut outbox = self.shared.outbox();
             self.in_flight.take_from(&mut outbox);
             outbox.has_alarm = self.is_armed || !self.in_flight.is_empty();
+            outbox.is_crowded = self.last_answers >= CROWD;
             let written_at = outbox.written_at.take();
             drop(outbox);
             if self.in_flight.is_empty() {
@@ -208,7 +215,9 @@ where
     /// Delivers the complete answers.
     fn parse(&mut self, count: usize) -> RedisResult<()> {
         let mut bytes = &self.reading[..count];
+        self.last_answers = 0;
         while let Some(value) = self.answers.next(&mut bytes)? {
+            self.last_answers += 1;
             match value {
                 Value::Push { kind, data } => (self.on_push)(kind, data),
                 value => self.in_flight.answer(value)?,

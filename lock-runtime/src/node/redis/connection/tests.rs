@@ -1,8 +1,9 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::answers::MAX_ANSWER;
-use super::task::SILENT;
+use super::task::{CROWD, SILENT};
 use super::*;
+use crate::node::testing;
 
 const PATIENCE: Patience = Patience {
     request: Duration::from_secs(1),
@@ -278,4 +279,55 @@ async fn waiting_requests_are_not_polled_again_and_again() {
         count += 1;
     }
     assert_eq!(count, 2 * REQUESTS);
+}
+
+struct Ignore;
+
+impl ReadAnswer for Ignore {
+    fn read(self: Arc<Self>, _: QueuedRequest, _: Result<Value, NodeError>) {}
+
+    fn read_pair(self: Arc<Self>, _: QueuedRequest, _: [Value; 2]) {}
+}
+
+/// Queues a request for a lock, and returns whether it was written before the task had its turn.
+fn is_written_by_its_caller(connection: &Connection) -> bool {
+    let request = QueuedRequest {
+        request: testing::release(&testing::owner("k"), None),
+        reply: ReplyTo::future(0).0,
+        is_asking: false,
+        is_final: true,
+        has_text: false,
+        declares_mark: true,
+        is_pair: false,
+    };
+    let mut command = Packed::default();
+    command.command("RELEASE");
+    connection.request(Arc::new(Ignore), request, Some(&command));
+    connection.0.outbox().bytes.is_empty()
+}
+
+#[tokio::test]
+async fn a_caller_writes_to_an_idle_socket_unless_many_callers_are_about_to_follow() {
+    let (connection, mut server) = connected();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let socket = TcpStream::connect(listener.local_addr().expect("bound"));
+    connection.share_socket(Some(socket.expect("it listens")));
+    for (answers, is_written) in [(1, true), (CROWD, false), (CROWD - 1, true)] {
+        let asked: Vec<_> = (0..answers)
+            .map(|_| connection.send(&ask("PING")))
+            .collect();
+        let all = ":1\r\n".repeat(answers);
+        server.write_all(all.as_bytes()).await.expect("open");
+        futures_util::future::join_all(asked).await;
+        assert_eq!(
+            is_written_by_its_caller(&connection),
+            is_written,
+            "{answers}"
+        );
+        assert!(!is_written_by_its_caller(&connection), "it is not idle");
+
+        let last = connection.send(&ask("PING"));
+        server.write_all(b":1\r\n:1\r\n:1\r\n").await.expect("open");
+        last.await.expect("an answer");
+    }
 }
