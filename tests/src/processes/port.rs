@@ -1,9 +1,20 @@
 //! Reserves a port for a server that is stopped and started again.
 
 use socket2::{Domain, Socket, Type};
+use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
 
-/// A loopback port that stays reserved until this is dropped.
+/// The ports that were dropped last. They stay reserved until the process ends.
+///
+/// A dropped manager keeps connecting to its nodes while it repeats releases. If the server of another test got such a
+/// port, the manager would mark it as restarted, and it would have no vote.
+static RETIRED: Mutex<VecDeque<Socket>> = Mutex::new(VecDeque::new());
+
+/// Each one uses a file descriptor.
+const MOST_RETIRED: usize = 256;
+
+/// A loopback port that no other test gets.
 ///
 /// A test kills a server and starts it again on the same port. A proxy closes its listener and opens it again. In
 /// between, the kernel could give the port to another test. The socket of this type prevents that: it is bound, but
@@ -14,7 +25,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 #[derive(Debug)]
 pub struct ReservedPort {
     number: u16,
-    _socket: Socket,
+    socket: Option<Socket>,
 }
 
 impl ReservedPort {
@@ -51,7 +62,7 @@ impl ReservedPort {
             .map_or(0, |address| address.port());
         Ok(Self {
             number,
-            _socket: socket,
+            socket: Some(socket),
         })
     }
 
@@ -63,5 +74,15 @@ impl ReservedPort {
     /// The address of the port.
     pub fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.number).into()
+    }
+}
+
+impl Drop for ReservedPort {
+    fn drop(&mut self) {
+        let mut retired = RETIRED.lock().unwrap_or_else(PoisonError::into_inner);
+        retired.extend(self.socket.take());
+        if retired.len() > MOST_RETIRED {
+            retired.pop_front();
+        }
     }
 }
