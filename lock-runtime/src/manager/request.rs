@@ -11,7 +11,7 @@ use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, current};
 use crate::options::{LockOptions, OnLost};
 use crate::quorum::{NotAcquired, Origin, Schedule, Tick};
-use crate::telemetry::{self, CALL_LINES};
+use crate::telemetry::{self, CALL_LINES, OUTAGE_LINES};
 
 /// A request for a lock. Created by [`LockManager::lock`](crate::LockManager::lock) and
 /// [`LockManager::lock_all`](crate::LockManager::lock_all).
@@ -263,7 +263,7 @@ fn log(name: &'static str, lease: &Result<Lease, NotAcquired>, attempts: u32) {
     let error = match lease {
         Ok(lease) => {
             tracing::debug!(name, key = lease.key(), attempts, "lock acquired");
-            if let Some(left_out) = CALL_LINES.succeeded(name) {
+            if let Some(left_out) = OUTAGE_LINES.succeeded(name) {
                 tracing::info!(name, left_out, "lock acquired again");
             }
             return;
@@ -278,7 +278,7 @@ fn log(name: &'static str, lease: &Result<Lease, NotAcquired>, attempts: u32) {
         | LockError::NotDue { .. }
         | LockError::ShuttingDown { .. } => {}
         LockError::NoQuorum { .. } => {
-            if let Some(left_out) = CALL_LINES.may_log(name, "no quorum") {
+            if let Some(left_out) = OUTAGE_LINES.may_log(name, "no quorum") {
                 let error = Redacted(error);
                 tracing::error!(name, %error, left_out, "lock not acquired: too many lock nodes are unavailable");
             }

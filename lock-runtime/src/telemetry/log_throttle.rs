@@ -17,7 +17,10 @@ const MOST: usize = 1024;
 /// The lines about failed calls, of all managers of this process.
 pub(crate) static CALL_LINES: LogThrottle = LogThrottle::new(PAUSE);
 
-/// The lines about what functions have returned. A lock that is acquired again does not end such a failure.
+/// The lines about calls that found too few nodes. A lock that is acquired again ends such a failure.
+pub(crate) static OUTAGE_LINES: LogThrottle = LogThrottle::new(PAUSE);
+
+/// The lines about what functions have returned.
 pub(crate) static RESULT_LINES: LogThrottle = LogThrottle::new(PAUSE);
 
 /// The lines about settings, which are written once.
@@ -38,6 +41,8 @@ pub(crate) struct LogThrottle {
 struct Line {
     logged: Instant,
     left_out: u64,
+    /// A success was logged after it.
+    has_ended: bool,
 }
 
 impl LogThrottle {
@@ -64,6 +69,7 @@ impl LogThrottle {
         let first = Line {
             logged: now,
             left_out: 0,
+            has_ended: false,
         };
         match lines.get_mut(&(name, event)) {
             Some(line) if now.saturating_duration_since(line.logged) < self.pause => {
@@ -78,7 +84,8 @@ impl LogThrottle {
         }
     }
 
-    /// Returns how many failures of this function were left out, if there were any and the last line is old enough.
+    /// Returns how many failures of this function were left out, or `None` if this success needs no line. The first
+    /// success after a logged failure gets one. If calls then fail again, the next one comes after the pause.
     #[must_use]
     pub(crate) fn succeeded(&self, name: &'static str) -> Option<u64> {
         if !self.has_lines.load(Ordering::Relaxed) {
@@ -89,14 +96,20 @@ impl LogThrottle {
 
     fn succeeded_at(&self, now: Instant, name: &'static str) -> Option<u64> {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut left_out = 0;
+        let mut left_out = None;
         lines.retain(|(of, _), line| {
-            let is_over = *of == name && now.saturating_duration_since(line.logged) >= self.pause;
-            left_out += if is_over { line.left_out } else { 0 };
+            if *of != name {
+                return true;
+            }
+            let is_over = now.saturating_duration_since(line.logged) >= self.pause;
+            if !line.has_ended || is_over && line.left_out > 0 {
+                line.has_ended = true;
+                *left_out.get_or_insert(0) += std::mem::take(&mut line.left_out);
+            }
             !is_over
         });
         self.has_lines.store(!lines.is_empty(), Ordering::Relaxed);
-        (left_out > 0).then_some(left_out)
+        left_out
     }
 }
 
@@ -127,15 +140,23 @@ mod tests {
             let _ = throttle.may_log_at(start, "pay", "no quorum");
         }
         let _ = throttle.may_log_at(start, "ship", "no quorum");
-        assert_eq!(throttle.succeeded_at(start, "pay"), None, "too soon");
-        assert_eq!(throttle.succeeded_at(start + PAUSE, "pay"), Some(2));
+        assert_eq!(throttle.succeeded_at(start, "pay"), Some(2));
+        assert_eq!(throttle.succeeded_at(start, "pay"), None);
         assert_eq!(throttle.succeeded_at(start + PAUSE, "pay"), None);
-        assert_eq!(
-            throttle.succeeded_at(start + PAUSE, "ship"),
-            None,
-            "its only line was logged"
-        );
+        assert_eq!(throttle.succeeded_at(start + PAUSE, "ship"), Some(0));
         assert!(!throttle.has_lines.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn calls_that_fail_and_succeed_in_turn_do_not_fill_the_log() {
+        let throttle = LogThrottle::new(PAUSE);
+        let start = Instant::now();
+        for round in 0..100 {
+            let line = (round == 0).then_some(0);
+            assert_eq!(throttle.may_log_at(start, "pay", "no quorum"), line);
+            assert_eq!(throttle.succeeded_at(start, "pay"), line);
+        }
+        assert_eq!(throttle.succeeded_at(start + PAUSE, "pay"), Some(99));
     }
 
     #[test]

@@ -215,3 +215,19 @@ async fn a_blocked_log_writer_does_not_stop_the_locks() {
     .await;
     held.release().await.expect("the lock is released");
 }
+
+#[tokio::test]
+async fn the_first_lock_after_an_outage_is_logged_and_the_first_after_a_mistake_is_not() {
+    capture();
+    let locks = LockManager::in_memory();
+    let call = |locks: &LockManager, key| locks.lock(key).ttl(TTL).name("pay").run(|_| async {});
+    call(&locks, "").await.expect_err("the key is empty");
+    call(&locks, "k").await.expect("free");
+    logged(&["lock acquired again"]).expect_err("there was no outage");
+    for _ in 0..2 {
+        let outage = call(&LockManager::unavailable(), "k").await;
+        assert!(outage.is_err_and(|error| error.is_outage()));
+    }
+    call(&locks, "k").await.expect("free");
+    logged(&["INFO", "lock acquired again", "pay", "left_out="]).expect("the outage is over");
+}
