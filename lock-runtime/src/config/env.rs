@@ -44,11 +44,9 @@ impl LockManagerBuilder {
         };
 
         let nodes = text("LOCK_NODES")?;
-        if saved::has_bracketed_variable(&nodes) {
-            saved::warn("LOCK_NODES", saved::TEMPLATE);
-        }
         let mut builder = Self::new().nodes(&nodes);
         builder.nodes_from_env = builder.nodes.len();
+        builder.nodes_have_placeholder = saved::has_bracketed_variable(&nodes);
         builder.prefix = text("LOCK_PREFIX")?;
         builder.is_prefix_from_env = true;
         builder.holder_label = label(&text("LOCK_HOLDER")?);

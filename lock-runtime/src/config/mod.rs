@@ -45,6 +45,8 @@ pub struct LockManagerBuilder {
     nodes: Vec<NodeSpec>,
     /// So many of the first nodes are from `LOCK_NODES`.
     nodes_from_env: usize,
+    /// `LOCK_NODES` has something like `${PASSWORD}`. If its URLs are valid, that is only a warning.
+    nodes_have_placeholder: bool,
     prefix: String,
     is_prefix_from_env: bool,
     max_ttl: Duration,
@@ -60,6 +62,7 @@ impl LockManagerBuilder {
         Self {
             nodes: Vec::new(),
             nodes_from_env: 0,
+            nodes_have_placeholder: false,
             prefix: String::new(),
             is_prefix_from_env: false,
             max_ttl: DEFAULT_MAX_TTL,
@@ -149,6 +152,9 @@ impl LockManagerBuilder {
         self.check_prefix()?;
         let count = self.nodes.len();
         let read = read_all(self.nodes, self.nodes_from_env)?;
+        if self.nodes_have_placeholder {
+            saved::warn("LOCK_NODES", saved::TEMPLATE);
+        }
         if count.is_multiple_of(2) {
             tracing::warn!(
                 nodes = count,

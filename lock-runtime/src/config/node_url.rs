@@ -98,7 +98,9 @@ pub(super) fn read(url: &str) -> Result<NodeUrl, &'static str> {
 pub(super) fn read_with(url: &str, credentials: Option<Source>) -> Result<NodeUrl, &'static str> {
     // The URL parser silently removes line breaks and tabs.
     if url.contains(char::is_control) {
-        return Err("it contains a line break or another control character");
+        return Err(
+            "it contains a line break or another control character; write all nodes on one line, and separate them with commas",
+        );
     }
     // A password or an option can contain any text, so only the other parts can explain an error.
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));

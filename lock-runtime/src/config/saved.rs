@@ -73,7 +73,11 @@ fn is_invisible(c: char) -> bool {
 
 fn has_comment(value: &str) -> bool {
     let is_comment = |word: &str| word.starts_with(['#', ';']) || word.starts_with("//");
-    value.contains("# ") || value.split_whitespace().skip(1).any(is_comment)
+    // Some readers need no space before a comment. `chat:#general:` is a prefix.
+    let follows_prefix = value
+        .rsplit_once(':')
+        .is_some_and(|(_, last)| last.starts_with('#') && !last.starts_with("#{"));
+    follows_prefix || value.contains("# ") || value.split_whitespace().skip(1).any(is_comment)
 }
 
 /// Whether it contains `${…}`, `$(…)` or `{{…}}`. These are rare even in a random password.

@@ -53,6 +53,7 @@ fn a_prefix_with_a_leftover_is_refused_unless_the_program_sets_it() {
                 "shop: # all",
                 "shop:\t#all",
                 "shop:# all",
+                "shop:#all",
                 "shop: ; all",
                 "shop: // all",
             ],
@@ -100,6 +101,7 @@ fn unusual_prefixes_are_accepted() {
         "{shop}:",
         "my shop:",
         "shop#",
+        "chat:#general:",
         "bob's:",
         "env=prod/",
         "a$",
@@ -142,6 +144,11 @@ fn an_invalid_value_names_its_cause() {
         ("LOCK_NODE_TIMEOUT_MS", "1.000", "only digits"),
         ("LOCK_NODES", "${NODES}", "not filled in"),
         ("LOCK_NODES", "redis://$HOST:1", "not filled in"),
+        (
+            "LOCK_NODES",
+            "redis://127.0.0.1:1\nredis://127.0.0.1:2",
+            "with commas",
+        ),
         ("LOCK_NODES", "\"redis://127.0.0.1:1", "quotes"),
         ("LOCK_NODES", "redis://127.0.0.1:1 # old", "comment"),
         ("LOCK_NODES", "redis+unix:///nowhere # old", "comment"),
@@ -168,6 +175,18 @@ fn an_invalid_value_names_its_cause() {
             "{value}: {message}"
         );
     }
+}
+
+#[test]
+fn nodes_with_a_placeholder_are_either_refused_or_logged() {
+    lock_tests::logs::capture();
+    let is_logged =
+        || lock_tests::logs::captured().contains("is used as it is setting=\"LOCK_NODES");
+    error("LOCK_NODES", "${NODES}");
+    assert!(!is_logged());
+    let builder = with("LOCK_NODES", "redis://:${PASSWORD}@127.0.0.1:1").expect("UTF-8");
+    builder.build().expect("a password can be any text");
+    assert!(is_logged(), "{}", lock_tests::logs::captured());
 }
 
 #[test]
