@@ -9,9 +9,11 @@ use crate::node::{Answer, Lookup};
 fn unreadable(wanted: &Wanted) -> &'static str {
     match wanted.lookup {
         Some(Lookup::Result(_)) => {
-            "its result is from another program or a later version; upgrade this service, or clear the result"
+            "its result is from another program or a later version; upgrade this service, or clear the result with `lockctl clear-result`"
         }
-        _ => "another program has written to the key of the last run; clear the last run",
+        _ => {
+            "another program has written to the key of the last run; clear the last run with `lockctl rerun` or `clear_last_run`"
+        }
     }
 }
 

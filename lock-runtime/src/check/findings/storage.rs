@@ -83,7 +83,7 @@ impl Findings {
                 (Severity::Warning, impact)
             };
             let (severity, impact) = if self.has_jobs {
-                let jobs = "functions with `every`, `tick` or `remember` run again, because their records are lost";
+                let jobs = "functions with `cron`, `every`, `tick` or `remember` run again, because their records are lost";
                 (Severity::Problem, format!("{impact}; {jobs}"))
             } else {
                 (severity, impact.to_owned())
