@@ -4,17 +4,24 @@ use std::sync::Arc;
 
 use distributed_lock_core::prelude::*;
 use distributed_lock_redis::RedisLockProvider;
+use tokio::time::timeout;
 
-use super::{Client, HeldLock, MAX_PAUSE, Reply, repeat};
+use super::{Client, HeldLock, MAX_PAUSE, Reply, TIMEOUT, repeat};
 
 /// By default, locks last 30 s and are renewed every 10 s.
 #[derive(Clone)]
 pub(super) struct DistributedLockRedis(Arc<RedisLockProvider>);
 
 impl DistributedLockRedis {
+    /// Tries again, because `build` sometimes never returns.
     pub(super) async fn connect(urls: &[String]) -> Self {
-        let provider = RedisLockProvider::builder().urls(urls).build().await;
-        Self(Arc::new(provider.expect("cannot connect to all nodes")))
+        for _ in 0..3 {
+            let connecting = RedisLockProvider::builder().urls(urls).build();
+            if let Ok(provider) = timeout(TIMEOUT, connecting).await {
+                return Self(Arc::new(provider.expect("cannot connect to all nodes")));
+            }
+        }
+        panic!("distributed-lock-redis does not connect");
     }
 }
 
