@@ -343,7 +343,7 @@ async fn after_a_connection_closes_before_the_answer() {
             if found == [cuts; 2] {
                 return Ok(());
             }
-            Err(format!("{found:?} cuts; {}", locks.check().await))
+            Err(format!("{found:?} cuts"))
         })
         .await;
         fleet.assert_no_keys("*").await;
