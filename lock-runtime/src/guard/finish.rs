@@ -18,7 +18,7 @@ use crate::error::LockError;
 use crate::fallback::Fallible;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, Once, scoped};
-use crate::telemetry::{Cancellation, RESULT_LINES};
+use crate::telemetry::{CALL_LINES, Cancellation};
 
 /// A [`LockRequest`] whose closure runs to its end even if the caller is dropped.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +180,7 @@ fn ended_without_caller(lease: &Lease, outcome: Cancellation) {
     }
     lease.quorum.counters.failed_without_caller.add();
     let (name, outcome) = (lease.options.name, outcome.label());
-    if let Some(left_out) = RESULT_LINES.may_log(name, outcome) {
+    if let Some(left_out) = CALL_LINES.may_log(name, outcome) {
         tracing::error!(
             name,
             outcome,

@@ -18,7 +18,7 @@ use crate::manager::LockRequest;
 use crate::node::{Content, Kept, Kind};
 use crate::options::{LockOptions, Remembering};
 use crate::quorum::NotAcquired;
-use crate::telemetry::{RESULT_LINES, ResultOutcome};
+use crate::telemetry::{CALL_LINES, ResultOutcome};
 
 /// A [`LockRequest`] whose result is stored. `C` is what happens if the caller is dropped: [`Finish`] or [`Stop`].
 #[derive(Clone, Copy, Debug)]
@@ -242,7 +242,7 @@ impl Guard {
         });
         self.lease = None;
         if let Some(reason) = reason
-            && let Some(left_out) = RESULT_LINES.may_log(options.name, "no value")
+            && let Some(left_out) = CALL_LINES.may_log(options.name, "no value")
         {
             tracing::error!(name = options.name, reason, left_out, "result not stored");
         }
@@ -295,7 +295,7 @@ fn read<W, T: Serialize + DeserializeOwned>(
             key,
             reason: format!("the function has succeeded before, but {reason}").into(),
         };
-        if let Some(left_out) = RESULT_LINES.may_log(name, "unreadable") {
+        if let Some(left_out) = CALL_LINES.may_log(name, "unreadable") {
             tracing::error!(name, error = %Redacted(&error), left_out, "lock refused");
         }
         error

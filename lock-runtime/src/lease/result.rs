@@ -9,7 +9,7 @@ use crate::local_queue::QueuePermit;
 use crate::node::{Content, Kept, Kind};
 use crate::options::LockOptions;
 use crate::quorum::Grant;
-use crate::telemetry::{CallMetrics, RESULT_LINES, ResultOutcome, report};
+use crate::telemetry::{CALL_LINES, CallMetrics, ResultOutcome, report};
 
 /// The result of a function that has succeeded.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ fn log(name: &'static str, outcome: ResultOutcome) {
         }
         _ => return,
     };
-    if let Some(left_out) = RESULT_LINES.may_log(name, outcome.label()) {
+    if let Some(left_out) = CALL_LINES.may_log(name, outcome.label()) {
         report(move || tracing::error!(name, reason, left_out, "result not stored"));
     }
 }

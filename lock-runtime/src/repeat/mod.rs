@@ -23,7 +23,7 @@ use crate::error::{LockError, Redacted};
 use crate::manager::LockManager;
 use crate::manager::job::reports::{JobId, Report, Reports};
 use crate::quorum::NotAcquired;
-use crate::telemetry::RESULT_LINES;
+use crate::telemetry::CALL_LINES;
 use crate::time::Backoff;
 
 use plan::Plan;
@@ -222,7 +222,7 @@ impl Repeating {
         if lacks_job
             && !has_failed_run
             && self.is_open()
-            && let Some(left_out) = RESULT_LINES.may_log(self.closure, "no job")
+            && let Some(left_out) = CALL_LINES.may_log(self.closure, "no job")
         {
             let (name, error) = (self.closure, failure.as_deref().unwrap_or("none"));
             tracing::warn!(

@@ -14,14 +14,11 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// How many lines are remembered. Names of functions come from the code, so there are few.
 const MOST: usize = 1024;
 
-/// The lines about failed calls, of all managers of this process.
+/// The lines about failed calls and their results, of all managers of this process.
 pub(crate) static CALL_LINES: LogThrottle = LogThrottle::new(PAUSE);
 
 /// The lines about calls that found too few nodes. A lock that is acquired again ends such a failure.
 pub(crate) static OUTAGE_LINES: LogThrottle = LogThrottle::new(PAUSE);
-
-/// The lines about what functions have returned.
-pub(crate) static RESULT_LINES: LogThrottle = LogThrottle::new(PAUSE);
 
 /// The lines about settings, which are written once.
 pub(crate) static SETTING_LINES: LogThrottle = LogThrottle::new(Duration::MAX);

@@ -12,7 +12,7 @@ use crate::lease::{Lease, LeaseInner};
 use crate::node::{Counts, Kept, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::{NotAcquired, Schedule};
-use crate::telemetry::{CallMetrics, RESULT_LINES};
+use crate::telemetry::{CALL_LINES, CallMetrics};
 use crate::timetable::Window;
 use crate::wall_clock::span;
 
@@ -195,7 +195,7 @@ pub(crate) fn ended(lease: &LeaseInner) {
     if let Some(Schedule::Cron(window)) = options.schedule {
         let (name, took, catch_up) = (options.name, lease.age(), span(window.due, window.closes));
         if took > catch_up
-            && let Some(left_out) = RESULT_LINES.may_log(name, "long run")
+            && let Some(left_out) = CALL_LINES.may_log(name, "long run")
         {
             tracing::warn!(
                 name,

@@ -20,7 +20,7 @@ use crate::node::{
     Action, Answer, Deadline, Failure, Kept, KeptRecord, KeptResult, LockOwner, Lookup, NodeError,
     Record, Refusal, RefusalKind, Request,
 };
-use crate::telemetry::{NodeMeter, RESULT_LINES, report};
+use crate::telemetry::{CALL_LINES, NodeMeter, report};
 
 /// See the [module](self). It exists once the handshake is over.
 pub(super) struct Server {
@@ -189,7 +189,7 @@ impl Server {
                 if released <= 2 || record.is_some() =>
             {
                 if released > 2
-                    && let Some(left_out) = RESULT_LINES.may_log("", "node full")
+                    && let Some(left_out) = CALL_LINES.may_log("", "node full")
                 {
                     let node = Arc::clone(&self.config.name);
                     report(

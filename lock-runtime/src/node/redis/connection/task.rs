@@ -23,7 +23,7 @@ const BUFFER: usize = 1 << 16;
 /// How often a connection reads in one turn. So a server that never stops sending cannot delay renewals.
 const READS: usize = 4;
 
-/// One caller gets fewer answers in one read, even from a server that is behind the majority.
+/// So many answers in one read usually belong to several callers. Then the task writes their next requests together.
 pub(super) const CROWD: usize = 8;
 
 /// The error after [`Patience::closed`].
