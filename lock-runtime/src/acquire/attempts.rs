@@ -13,7 +13,7 @@ use crate::key::PerKey;
 use crate::local_queue::{QueuePermit, Until, handover};
 use crate::node::Remaining;
 use crate::options::LockOptions;
-use crate::quorum::{Grant, NotAcquired, Strategy, Wanted};
+use crate::quorum::{Grant, NotAcquired, Strategy, Wanted, longest_attempt};
 
 /// After a busy call, so many calls ask for the remaining time together with the lock. That saves a busy call its second round
 /// trip, and costs the others one more command.
@@ -102,7 +102,7 @@ impl<'a> Attempts<'a> {
                     permit.record_failure(&error);
                 }
             }
-            if is_last {
+            if is_last || strategy == Strategy::AllAtOnce && self.is_far_too_late() {
                 return Err(error.into());
             }
             if permits.len() == 1 {
@@ -129,6 +129,13 @@ impl<'a> Attempts<'a> {
         self.until == Until::FirstAttempt || deadline.is_some_and(|at| at <= Instant::now())
     }
 
+    /// Whether the attempt has waited long for its place. A last attempt would wait as long again.
+    fn is_far_too_late(&self) -> bool {
+        let attempt = longest_attempt(self.manager.quorum.node_timeout);
+        self.deadline()
+            .is_some_and(|deadline| deadline.elapsed() > attempt)
+    }
+
     /// Acquires the locks in their order. If one fails, the others are released.
     async fn acquire_all(
         &self,
@@ -148,12 +155,11 @@ impl<'a> Attempts<'a> {
             };
             let quorum = &self.manager.quorum;
             let wanted = Wanted {
-                key: permit.key().clone(),
-                ttl,
                 tokens,
                 lookup,
                 origin: self.options.origin,
                 remaining: self.remaining.clone(),
+                ..Wanted::new(permit.key(), ttl)
             };
             grants.push(quorum.acquire(&wanted, strategy).await?);
         }

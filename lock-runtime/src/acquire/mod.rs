@@ -18,7 +18,7 @@ use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
 use crate::local_queue::{LocalQueue, QueuePermit, Turn, Until, handover};
 use crate::options::LockOptions;
-use crate::quorum::{Grant, NotAcquired, Quorum, longest_attempt};
+use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
 use crate::telemetry::{CallMetrics, Meters};
 
 use attempts::Attempts;
@@ -106,7 +106,10 @@ impl ManagerInner {
         attempts: &mut u32,
     ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
         let permits = {
-            let mut turns = self.wait_for_turns(options, until).await?;
+            let mut turns = match options.remember {
+                Some(_) => Box::pin(self.turns_unless_stored(options, until)).await?,
+                None => self.wait_for_turns(options, until).await?,
+            };
             if let [turn] = &mut *turns
                 && let Some(grant) = turn.grant.take()
                 && let Some(grant) = handover::take_over(grant, options.needs())
@@ -154,6 +157,39 @@ impl ManagerInner {
             });
         }
         Ok(turns)
+    }
+
+    /// The same for `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
+    async fn turns_unless_stored(
+        &self,
+        options: &LockOptions,
+        until: Until,
+    ) -> Result<PerKey<Turn>, NotAcquired> {
+        let key = options.first_key();
+        let was_hidden = self.queue.may_hide_result(&key);
+        if was_hidden {
+            self.look_for_result(options).await?;
+        }
+        let turns = self.wait_for_turns(options, until).await;
+        let is_busy = matches!(&turns, Err(NotAcquired::Refused(error)) if error.is_busy());
+        if is_busy && !was_hidden && self.queue.may_hide_result(&key) {
+            self.look_for_result(options).await?;
+        }
+        turns
+    }
+
+    /// Asks the nodes once, as another process would. Only a stored result ends the call.
+    async fn look_for_result(&self, options: &LockOptions) -> Result<(), NotAcquired> {
+        let wanted = Wanted {
+            tokens: 1,
+            lookup: options.lookup(),
+            origin: options.origin,
+            ..Wanted::new(&options.first_key(), options.ttl)
+        };
+        match self.quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+            Err(done @ NotAcquired::Done(_)) => Err(done),
+            Ok(_) | Err(NotAcquired::Refused(_)) => Ok(()),
+        }
     }
 
     /// Adds how long the call has waited.

@@ -73,7 +73,8 @@ impl LeaseInner {
         for (permit, grant) in &mut grants {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
             let left = expiry.remaining(acquired);
-            permit.record_lease(&expiry, &LockError::busy(permit.key(), left, Vec::new()));
+            let busy = LockError::busy(permit.key(), left, Vec::new());
+            permit.record_lease(&expiry, options.remember.is_some(), &busy);
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.token());
         let fence = fences.max().filter(|_| options.fenced);
@@ -256,7 +257,7 @@ impl LeaseInner {
         if let Some(result) = state.result
             && let Some((permit, grant)) = state.grants.pop()
         {
-            result.store(permit, grant, &self.options, self.metrics.clone());
+            result.store(permit, grant, is_held, &self.options, self.metrics.clone());
             return PerKey::new();
         }
         let success = self.options.schedule.filter(|_| self.has_succeeded());

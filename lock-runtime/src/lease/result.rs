@@ -27,12 +27,13 @@ impl FreshResult {
         self,
         permit: Option<QueuePermit>,
         grant: Grant,
+        is_held: bool,
         options: &LockOptions,
         metrics: CallMetrics,
     ) {
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);
-        let storing = grant.store(Arc::clone(&self.content), self.life);
+        let storing = grant.store(Arc::clone(&self.content), self.life, is_held);
         Arc::clone(&quorum).runtime.spawn(async move {
             let (outcome, result) = match storing.chosen().await {
                 Ok(chosen) if chosen.content != self.content => (ResultOutcome::Superseded, chosen),

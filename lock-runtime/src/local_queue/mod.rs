@@ -11,8 +11,9 @@
 
 pub(crate) mod handover;
 mod permit;
+mod waiters;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -29,6 +30,8 @@ use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired, Origin, Startup};
 
 pub(crate) use permit::QueuePermit;
+
+use waiters::{Waiter, Waiters};
 
 /// The queues of a manager.
 #[derive(Debug)]
@@ -52,21 +55,15 @@ struct Keys {
 /// The callers that wait for one lock, in the order in which they came.
 #[derive(Debug, Default)]
 struct KeyQueue {
-    waiters: BTreeMap<u64, Waiter>,
+    waiters: Waiters,
     /// The lease of the caller with the permit.
     lease: Option<Arc<Expiry>>,
+    /// That lease is for a function with `remember`.
+    remembers: bool,
     /// Why its last attempt failed.
     error: Option<LockError>,
     /// It wants several locks, and waits for its turn for this later one.
     waits_for: Option<LockKey>,
-}
-
-#[derive(Debug)]
-struct Waiter {
-    needs: Needs,
-    /// Its time is over.
-    needs_answer: bool,
-    caller: oneshot::Sender<Result<Turn, NotAcquired>>,
 }
 
 /// What a waiting caller needs from a lock that is handed over.
@@ -136,16 +133,6 @@ impl KeyQueue {
             None => self.error.clone(),
         }
     }
-
-    /// Takes the callers that match out of the queue.
-    fn take(&mut self, matches: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
-        let numbers = self.waiters.iter().filter(|(_, waiter)| matches(waiter));
-        let numbers: Vec<_> = numbers.map(|(number, _)| *number).collect();
-        let waiters = numbers.iter();
-        waiters
-            .filter_map(|number| self.waiters.remove(number))
-            .collect()
-    }
 }
 
 impl LocalQueue {
@@ -190,18 +177,23 @@ impl LocalQueue {
         };
 
         let (caller, turn) = oneshot::channel();
-        let waiter = Waiter {
-            needs,
-            needs_answer,
-            caller,
-        };
-        queue.waiters.insert(number, waiter);
+        queue.waiters.insert(number, Waiter { needs, caller });
+        if needs_answer {
+            queue.waiters.set_overdue(number);
+        }
         Err(Ok(Place {
             queue: Arc::clone(self),
             key: key.clone(),
             number,
             turn,
         }))
+    }
+
+    /// Whether a caller of this process holds the lock, and has not looked for a stored result.
+    pub(crate) fn may_hide_result(&self, key: &LockKey) -> bool {
+        let keys = self.keys();
+        let queue = keys.queues.get(key);
+        queue.is_some_and(|queue| queue.lease.is_some() && !queue.remembers)
     }
 
     /// These callers get no lock any more.
@@ -213,9 +205,7 @@ impl LocalQueue {
         let queues = keys.queues.iter_mut();
         let waiters: Vec<_> = queues
             .flat_map(|(key, queue)| {
-                let waiters = queue
-                    .take(|waiter| waiter.needs.origin == origin)
-                    .into_iter();
+                let waiters = queue.waiters.take_from(origin).into_iter();
                 waiters.map(|waiter| (key.clone(), waiter))
             })
             .collect();
@@ -272,9 +262,7 @@ impl Place {
         let mut keys = self.queue.keys();
         let error = keys.error(&self.key, crate::time::now().into_std());
         let queue = keys.queues.get_mut(&self.key)?;
-        if let Some(waiter) = queue.waiters.get_mut(&self.number) {
-            waiter.needs_answer = true;
-        }
+        queue.waiters.set_overdue(self.number);
         error
     }
 }
@@ -293,7 +281,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut keys = self.queue.keys();
         let queue = keys.queues.get_mut(&self.key);
-        let waiter = queue.and_then(|queue| queue.waiters.remove(&self.number));
+        let waiter = queue.and_then(|queue| queue.waiters.remove(self.number));
         drop(keys);
         drop(waiter);
         // The lock was handed over at this moment.

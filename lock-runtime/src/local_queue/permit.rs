@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::{KeyQueue, LocalQueue, Needs, Turn, Waiter};
+use super::waiters::{Group, Waiter};
+use super::{KeyQueue, LocalQueue, Needs, Turn};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, Lookup};
@@ -40,12 +41,12 @@ impl QueuePermit {
 
     /// What the next caller needs, if there is one.
     pub(crate) fn next_needs(&self) -> Option<Needs> {
-        self.with_queue(|queue| queue.waiters.values().next().map(|waiter| waiter.needs))
+        self.with_queue(|queue| queue.waiters.next_needs())
     }
 
     /// Whether a caller whose time is over waits for the result of an attempt.
     pub(crate) fn needs_answer(&self) -> bool {
-        self.with_queue(|queue| queue.waiters.values().any(|waiter| waiter.needs_answer))
+        self.with_queue(|queue| queue.waiters.first_of(Group::Overdue).is_some())
     }
 
     /// An attempt has failed. Callers whose time is over get this error.
@@ -64,9 +65,10 @@ impl QueuePermit {
     }
 
     /// The caller with the permit has the lock now.
-    pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, error: &LockError) {
+    pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, remembers: bool, error: &LockError) {
         self.answer(error, |queue| {
             queue.lease = Some(Arc::clone(lease));
+            queue.remembers = remembers;
             queue.error = None;
         });
     }
@@ -75,7 +77,8 @@ impl QueuePermit {
     pub(crate) fn record_done(&self, lookup: Option<Lookup>, record: &Kept) {
         let waiters = self.with_queue(|queue| {
             queue.error = None;
-            queue.take(|waiter| waiter.needs.lookup == lookup)
+            let group = lookup.map(Group::LookingFor);
+            group.map_or_else(Vec::new, |group| queue.waiters.take_group(group))
         });
         for waiter in waiters {
             let _ = waiter.caller.send(Err(NotAcquired::Done(record.clone())));
@@ -85,7 +88,7 @@ impl QueuePermit {
     fn answer(&self, error: &LockError, change: impl FnOnce(&mut KeyQueue)) {
         let waiters = self.with_queue(|queue| {
             change(queue);
-            queue.take(|waiter| waiter.needs_answer)
+            queue.waiters.take_group(Group::Overdue)
         });
         for waiter in waiters {
             let _ = waiter.caller.send(Err(error.clone().into()));
@@ -115,10 +118,9 @@ impl QueuePermit {
 
     fn take_next(&self, fits: impl FnOnce(&Needs) -> bool) -> Option<Waiter> {
         self.with_queue(|queue| {
-            let first = queue.waiters.first_entry()?;
-            let waiter = fits(&first.get().needs).then(|| first.remove())?;
+            queue.waiters.next_needs().filter(fits)?;
             queue.lease = None;
-            Some(waiter)
+            queue.waiters.take_next()
         })
     }
 }
@@ -131,9 +133,9 @@ impl Drop for QueuePermit {
             let next = waiters.and_then(|queue| {
                 queue.lease = None;
                 queue.waits_for = None;
-                queue.waiters.pop_first()
+                queue.waiters.take_next()
             });
-            let Some((_, waiter)) = next else {
+            let Some(waiter) = next else {
                 let unused = keys.queues.remove(&self.key);
                 drop(keys);
                 drop(unused);

@@ -10,6 +10,7 @@ use tokio::time::advance;
 use super::{LocalQueue, Needs, Place, QueuePermit, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
+use crate::node::{Kept, KeptResult, Lookup, Recall};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{NotAcquired, Origin};
 use crate::time;
@@ -68,7 +69,7 @@ impl Site {
 fn record_lease(permit: &QueuePermit, left: Duration) {
     let now = time::now().into_std();
     let lease = Arc::new(Expiry::new(now, now + left, None));
-    permit.record_lease(&lease, &busy(left));
+    permit.record_lease(&lease, false, &busy(left));
 }
 
 fn busy(left: Duration) -> LockError {
@@ -264,6 +265,27 @@ fn a_closed_queue_refuses_all_callers() {
     }
     let refused = site.join(Until::Forever).expect_err("refused");
     assert!(refused.is_err_and(|error| is_refused(&error)));
+    drop(permit);
+    assert!(site.is_empty());
+}
+
+/// If each step looked at all waiters, this would take hours.
+#[tokio::test]
+async fn a_step_does_not_look_at_all_waiters() {
+    let site = Site::new();
+    let mut permit = site.permit();
+    let places: Vec<_> = (0..200_000).map(|_| site.place(Until::Forever)).collect();
+    let result = KeptResult::read(b"1 00000000000000000001 v - 1", GRACE).expect("a result");
+    for place in places {
+        assert!(!permit.needs_answer());
+        permit.record_done(
+            Some(Lookup::Result(Recall::Over)),
+            &Kept::Result(result.clone()),
+        );
+        record_lease(&permit, GRACE);
+        drop(permit);
+        permit = place.await.expect("its turn").permit;
+    }
     drop(permit);
     assert!(site.is_empty());
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Job, KeptRecord, KeptResult, Recall};
 
 /// What makes a lock unnecessary, if a node has it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lookup {
     Job(Job),
     Result(Recall),

@@ -199,6 +199,10 @@ impl MemoryNode {
                         Answer::NotOurs
                     });
                 }
+                let result = record.as_ref().and_then(Kept::result);
+                if is_ours && !is_stored && result.is_some_and(|result| result.keeps_lock) {
+                    return Ok(Answer::NotOurs);
+                }
                 let keep = keep.filter(|_| !was_forced);
                 if keep.is_some_and(|keep| state.locks.set(key, token.owner(), keep).is_ok()) {
                     return Ok(Answer::Released { others_wait: false });

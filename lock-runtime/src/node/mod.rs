@@ -39,7 +39,7 @@ pub(crate) use record::{
 pub(crate) use refusal::{Refusal, RefusalKind};
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request};
-pub(crate) use result::{Content, KeptResult, Kind, Recall};
+pub(crate) use result::{Content, KeptResult, Kind, Recall, ResultLimit};
 pub(crate) use scan::Scan;
 pub(crate) use watch::Watch;
 

@@ -129,7 +129,7 @@ impl From<&KeptRecord> for LastRun {
 }
 
 /// A job that may be done already. A node looks at its record before it grants the lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Job {
     /// A record of this tick or a later one means that the job is done. Always 0 for `every`.
     pub(crate) tick: u64,
@@ -141,7 +141,7 @@ pub(crate) struct Job {
 }
 
 /// Whether a record means that the job is done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Counts {
     Always,
     /// For this time after the beginning of its period. A period that begins much later shows that the clock of the node

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::packed::Packed;
-use super::{Deadline, Kept, LockOwner, Lookup, NodeError, Token, keys};
+use super::{Deadline, Kept, LockOwner, Lookup, NodeError, ResultLimit, Token, keys};
 
 /// One try to get a lock, and then the lock. All its requests share this.
 #[derive(Debug)]
@@ -19,6 +19,7 @@ pub(crate) struct Ownership {
     pub(super) was_replaced: AtomicBool,
     /// The caller expects a busy lock, and wants to know for how long.
     pub(crate) remaining: OnceLock<Remaining>,
+    pub(crate) result_limit: OnceLock<Arc<ResultLimit>>,
 }
 
 /// A node that refuses a lock may set how long its holder still has it. `None`: it has no TTL.
@@ -32,6 +33,7 @@ impl Ownership {
             sent_to: SentSet::default(),
             was_replaced: AtomicBool::new(false),
             remaining: OnceLock::new(),
+            result_limit: OnceLock::new(),
         })
     }
 }
@@ -162,6 +164,16 @@ impl Request {
         })
     }
 
+    /// The size of the large result that its answer may have. Zero if the answer is small.
+    pub(crate) fn large_answer(&self) -> usize {
+        match (&self.action, self.owner.result_limit.get()) {
+            (Action::Acquire { .. }, Some(limit)) if limit.bytes > ResultLimit::SMALL => {
+                limit.bytes
+            }
+            _ => 0,
+        }
+    }
+
     /// Call this at the last moment before the request is sent to a node. A request that would take the lock must not
     /// be sent after its release, because nothing would free the lock then.
     ///
@@ -200,6 +212,11 @@ impl SentSet {
                 (sent & Self::SEALED == 0).then_some(sent | 1 << node)
             })
             .is_ok()
+    }
+
+    /// Each node may have the lock, from an earlier request with the same token.
+    pub(crate) fn fill(&self) {
+        self.0.fetch_or(!Self::SEALED, Ordering::AcqRel);
     }
 
     /// From now on, the lock is requested from no further node.

@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::record::{TOKEN_LIMIT, number};
@@ -39,10 +40,38 @@ pub(crate) struct KeptResult {
     pub(crate) left: Duration,
     /// A majority has it. So a node stores it even if a later caller has proposed a larger token there.
     pub(crate) is_chosen: bool,
+    /// A node that refuses it keeps the lock of its owner. Otherwise, a retry could get that lock and find no result.
+    pub(crate) keeps_lock: bool,
+}
+
+/// The largest result that a node may put into its answer. A node with a larger one changes nothing, and reports its size.
+#[derive(Debug)]
+pub(crate) struct ResultLimit {
+    pub(crate) bytes: usize,
+    found: AtomicUsize,
+}
+
+impl ResultLimit {
+    /// So many bytes need no reservation, because the number of attempts has a limit too.
+    pub(crate) const SMALL: usize = 1024;
+
+    pub(crate) fn new(bytes: usize) -> Arc<Self> {
+        let found = AtomicUsize::new(0);
+        Arc::new(Self { bytes, found })
+    }
+
+    pub(crate) fn report(&self, bytes: usize) {
+        self.found.fetch_max(bytes, Ordering::Relaxed);
+    }
+
+    /// The size of the largest result that did not fit.
+    pub(crate) fn exceeded_by(&self) -> Option<usize> {
+        Some(self.found.load(Ordering::Relaxed)).filter(|found| *found > self.bytes)
+    }
 }
 
 /// What a node does about a result before it grants the lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recall {
     /// It answers with the result instead, if it has one.
     First {
@@ -105,6 +134,7 @@ impl KeptResult {
             content,
             left,
             is_chosen: false,
+            keeps_lock: false,
         })
     }
 }

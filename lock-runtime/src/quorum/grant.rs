@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::Quorum;
 use super::release::{Release, Releasing};
 use super::renewal::Renewal;
 use super::room::Reservation;
 use super::rules::fence::Block;
 use super::rules::validity;
 use super::success::Success;
+use super::{Quorum, Wanted};
 use crate::key::LockKey;
-use crate::node::{Fence, Kept, KeptRecord, KeptResult, Ownership};
+use crate::node::{Fence, Kept, KeptRecord, KeptResult, Ownership, Token};
 use crate::telemetry::CallMetrics;
 
 /// See the [module](self).
@@ -43,26 +43,29 @@ pub(crate) struct Grant {
     /// The last result that the nodes had, when this was granted.
     pub(super) result: Option<Box<KeptResult>>,
     pub(super) reservation: Option<Reservation>,
+    /// A node only frees the lock if it stores the result.
+    pub(super) keeps_lock: bool,
     success: Option<Box<Success>>,
     is_released: bool,
 }
 
 impl Grant {
-    pub(super) fn new(
-        quorum: &Arc<Quorum>,
-        key: &LockKey,
-        ttl: Duration,
-        tokens: u64,
-    ) -> Result<Self, getrandom::Error> {
-        let token = quorum.tokens.fresh(quorum.label.as_ref())?;
+    pub(super) fn new(quorum: &Arc<Quorum>, wanted: &Wanted) -> Result<Self, getrandom::Error> {
+        let Wanted {
+            key, ttl, tokens, ..
+        } = wanted;
+        let token = match &wanted.held_as {
+            Some(token) => Token::clone(token),
+            None => quorum.tokens.fresh(quorum.label.as_ref())?,
+        };
         quorum.lifecycle.grants.enter();
         Ok(Self {
             quorum: Arc::clone(quorum),
             key: key.clone(),
             owner: Ownership::new(key.prefixed(&quorum.prefix), token),
-            ttl,
+            ttl: *ttl,
             sent: quorum.runtime.now(),
-            fence: quorum.fences.propose(tokens),
+            fence: quorum.fences.propose(*tokens),
             keep_until: None,
             was_granted: false,
             released_by: None,
@@ -71,6 +74,7 @@ impl Grant {
             cleared: 0,
             result: None,
             reservation: None,
+            keeps_lock: wanted.held_as.is_some(),
             success: None,
             is_released: false,
         })
@@ -133,7 +137,13 @@ impl Grant {
 
 impl Drop for Grant {
     fn drop(&mut self) {
-        if !self.is_released {
+        if self.is_released {
+            return;
+        }
+        if self.keeps_lock && self.success.is_none() {
+            self.owner.sent_to.seal();
+            self.quorum.lifecycle.grants.leave();
+        } else {
             self.start_release();
         }
     }

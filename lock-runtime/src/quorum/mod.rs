@@ -17,6 +17,7 @@ mod grant;
 mod jobs;
 mod lifecycle;
 mod other_processes;
+mod pacing;
 mod refusal;
 mod release;
 mod renewal;
@@ -35,13 +36,13 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::{join_all, select};
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::Semaphore;
+use tokio::sync::SemaphorePermit;
 
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{
-    Deadline, Holder, Lookup, Node, NodeError, Pending, Recall, Remaining, Tokens, WaiterId,
-    Watched, keys,
+    Deadline, Holder, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
+    Tokens, WaiterId, Watched, keys,
 };
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
@@ -62,16 +63,13 @@ pub(crate) use verdict::NotAcquired;
 use bootstrap::bootstrap;
 use capacity::Capacity;
 use other_processes::OtherProcesses;
+use pacing::Pacing;
 use release::{Backlogs, Retries};
 use replies::Reply;
 use room::Room;
 use round::Round;
 use rules::ranking;
 use rules::votes::{Decision, majority};
-
-/// How many attempts run at a time. Without a limit, many calls would wait for the connections, and this would look
-/// like nodes that do not answer.
-const MOST_AT_A_TIME: usize = 256;
 
 /// The nodes of a manager, and everything that a request to them needs.
 #[derive(Debug)]
@@ -87,7 +85,7 @@ pub(crate) struct Quorum {
     fences: Fences,
     /// Is stored next to each owner token, for operators.
     pub(crate) label: Option<Arc<str>>,
-    attempts: Semaphore,
+    pacing: Pacing,
     pub(crate) capacity: Capacity,
     backlogs: Backlogs,
     retries: Retries,
@@ -108,6 +106,30 @@ pub(crate) struct Wanted {
     pub(crate) origin: Origin,
     /// The caller expects a busy lock.
     pub(crate) remaining: Option<Remaining>,
+    pub(crate) result_limit: Option<Arc<ResultLimit>>,
+    /// The caller has the lock with this token already. So an attempt that fails releases nothing.
+    pub(crate) held_as: Option<Arc<Token>>,
+}
+
+impl Wanted {
+    /// A plain lock for a new call.
+    pub(crate) fn new(key: &LockKey, ttl: Duration) -> Self {
+        Self {
+            key: key.clone(),
+            ttl,
+            tokens: 0,
+            lookup: None,
+            origin: Origin::New,
+            remaining: None,
+            result_limit: None,
+            held_as: None,
+        }
+    }
+
+    /// The size of a result that a node has left out of its answer.
+    fn large_result(&self) -> Option<usize> {
+        self.result_limit.as_ref()?.exceeded_by()
+    }
 }
 
 /// In which order the nodes are asked.
@@ -145,7 +167,7 @@ impl Quorum {
             startup: Startup::default(),
             fences,
             label: None,
-            attempts: Semaphore::new(MOST_AT_A_TIME),
+            pacing: Pacing::default(),
             capacity: Capacity::default(),
             tokens: Tokens::default(),
             room: Room::default(),
@@ -156,7 +178,7 @@ impl Quorum {
     /// No lock is acquired any more.
     pub(crate) fn stop(&self) {
         self.lifecycle.stop();
-        self.attempts.close();
+        self.pacing.close();
     }
 
     /// Why this key cannot be a lock on these nodes, if it cannot.
@@ -173,15 +195,22 @@ impl Quorum {
         if !self.wait_for_startup(wanted.origin).await {
             return Err(LockError::shutting_down(&wanted.key).into());
         }
-        let Ok(_permit) = self.attempts.acquire().await else {
-            return Err(LockError::shutting_down(&wanted.key).into());
-        };
-        self.capacity.check_renewals(&wanted.key)?;
-        self.backlogs.send_now(&wanted.key);
-        if let Some(Lookup::Result(Recall::First { .. })) = wanted.lookup {
+        if let Some(Lookup::Result(_)) = wanted.lookup {
             return Box::pin(self.recall(wanted, strategy)).await;
         }
+        let _place = self.begin_attempt(wanted).await?;
         self.ask(wanted, strategy).await
+    }
+
+    async fn begin_attempt(&self, wanted: &Wanted) -> Result<SemaphorePermit<'_>, LockError> {
+        let place = self.pacing.attempt(wanted.origin).await;
+        let place = place.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
+        // A second proposal of a result is not renewed.
+        if wanted.lookup != Some(Lookup::Result(Recall::Over)) {
+            self.capacity.check_renewals(&wanted.key)?;
+        }
+        self.backlogs.send_now(&wanted.key);
+        Ok(place)
     }
 
     /// Returns false if a shutdown ends the wait.
@@ -208,12 +237,9 @@ impl Quorum {
         /// If the process dies, the lock ends after this time.
         const TTL: Duration = Duration::from_secs(10);
         let wanted = Wanted {
-            key: key.clone(),
-            ttl: TTL.min(max_ttl),
             tokens: 1,
             lookup: Some(lookup),
-            origin: Origin::New,
-            remaining: None,
+            ..Wanted::new(key, TTL.min(max_ttl))
         };
         let acquired = self.acquire(&wanted, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {
@@ -251,7 +277,7 @@ impl Quorum {
             decision = round.decide().await;
         }
         match decision {
-            Decision::Split => {
+            Decision::Split if wanted.large_result().is_none() => {
                 self.counters.split_votes.add();
                 Box::pin(contention::settle(round)).await
             }

@@ -152,17 +152,17 @@ impl Collector for Started {
         {
             metrics.release_failed();
         }
-        // A shutdown does not wait for the last nodes to get a record.
-        let is_needed = !is_confirmed || failed.iter().any(|node| owner.sent_to.contains(*node));
-        let is_over = failed.is_empty() || success.is_some() && !is_needed;
-        if is_over {
-            quorum.lifecycle.releases.leave();
-        }
         if is_confirmed && success.as_ref().is_some_and(|success| success.choose()) {
             inbox.read(|replies| {
                 let has_refused = |node: &usize| replies[*node] == Some(Ok(Answer::NotOurs));
                 failed.extend((0..replies.len()).filter(has_refused));
             });
+        }
+        // A shutdown does not wait for the last nodes to get a record.
+        let is_needed = !is_confirmed || failed.iter().any(|node| owner.sent_to.contains(*node));
+        let is_over = failed.is_empty() || success.is_some() && !is_needed;
+        if is_over {
+            quorum.lifecycle.releases.leave();
         }
         if !failed.is_empty() {
             quorum.retries.add(inbox, &failed, !is_over);

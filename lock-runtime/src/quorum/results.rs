@@ -4,6 +4,9 @@
 //! accepts it. A result is chosen once a majority has it under the same token. A caller that gets the lock and finds a
 //! result does not run its function. It *settles* that result: it writes the result again under its own token.
 //!
+//! A node refuses a result if another caller has left a larger token there. Such a node keeps the lock of the holder, and the
+//! holder proposes its result again. So no other function begins in between.
+//!
 //! A clearing is a value like a result. The next caller that finds it runs its function.
 
 use std::sync::Arc;
@@ -15,7 +18,7 @@ use super::room::Reservation;
 use super::{Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed, Wanted};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall};
+use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
 use crate::time::Backoff;
 
 /// The pauses of a holder whose result is not confirmed.
@@ -25,8 +28,33 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_mi
 const MARGIN: Duration = Duration::from_secs(60);
 
 impl Quorum {
-    /// Returns the stored result, or the lock if there is none.
+    /// An attempt that may find a result. A small result is part of the first answers. For a large one, the attempt waits
+    /// until the connections have room, and asks again.
     pub(super) async fn recall(
+        self: &Arc<Self>,
+        wanted: &Wanted,
+        strategy: Strategy,
+    ) -> Result<Grant, NotAcquired> {
+        let mut wanted = wanted.clone();
+        let mut large = 0;
+        loop {
+            wanted.result_limit = Some(ResultLimit::new(ResultLimit::SMALL.max(large)));
+            let bytes = self.pacing.result(wanted.origin, large).await;
+            let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
+            let _place = self.begin_attempt(&wanted).await?;
+            let outcome = match wanted.lookup {
+                Some(Lookup::Result(Recall::First { .. })) => self.first(&wanted, strategy).await,
+                _ => self.ask(&wanted, strategy).await,
+            };
+            match (outcome, wanted.large_result()) {
+                (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
+                (outcome, _) => return outcome,
+            }
+        }
+    }
+
+    /// Returns the stored result, or the lock if there is none.
+    async fn first(
         self: &Arc<Self>,
         wanted: &Wanted,
         strategy: Strategy,
@@ -93,6 +121,7 @@ impl Grant {
             content,
             left,
             is_chosen: false,
+            keeps_lock: self.keeps_lock,
         };
         self.leave(Kept::Result(result.clone()));
         Written {
@@ -101,20 +130,21 @@ impl Grant {
         }
     }
 
-    /// The function has succeeded. The release with its result is queued when this returns.
-    pub(crate) fn store(mut self, content: Arc<Content>, life: Duration) -> Storing {
+    /// The function has succeeded. The release with its result is queued when this returns. `is_held`: the lease has not
+    /// ended. Otherwise the nodes keep no lock, because it could block the next holder.
+    pub(crate) fn store(mut self, content: Arc<Content>, life: Duration, is_held: bool) -> Storing {
         let quorum = Arc::clone(&self.quorum);
         quorum.room.stored(content.payload.len());
         quorum.lifecycle.grants.enter();
+        self.keeps_lock = is_held;
         Storing {
             quorum,
             wanted: Wanted {
-                key: self.key.clone(),
-                ttl: self.ttl,
                 tokens: 1,
                 lookup: Some(Lookup::Result(Recall::Over)),
                 origin: Origin::Running,
-                remaining: None,
+                held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
+                ..Wanted::new(&self.key, self.ttl)
             },
             _reservation: self.reservation.take(),
             first: self.write(content, life),
@@ -161,17 +191,35 @@ impl Storing {
     ///
     /// Our own result, if none was chosen within one TTL.
     pub(crate) async fn chosen(&self) -> Result<KeptResult, KeptResult> {
+        let mut may_have_locks = true;
         let chosen = timeout(self.wanted.ttl, async {
-            match self.first.confirmed().await {
-                Ok(chosen) => Some(chosen),
-                Err(_) => Box::pin(self.propose_again()).await,
+            if let Ok(chosen) = self.first.confirmed().await {
+                // That release frees them, when it repeats the chosen result.
+                may_have_locks = false;
+                return Some(chosen);
             }
+            Box::pin(self.propose_again()).await
         });
-        chosen
-            .await
-            .ok()
-            .flatten()
-            .ok_or_else(|| self.first.result.clone())
+        let chosen = chosen.await.ok().flatten();
+        if may_have_locks {
+            self.free_kept_locks(chosen.as_ref());
+        }
+        chosen.ok_or_else(|| self.first.result.clone())
+    }
+
+    /// The last release has a result too, so that it cannot free a lock before an earlier release has stored one.
+    fn free_kept_locks(&self, chosen: Option<&KeptResult>) {
+        if self.wanted.held_as.is_some()
+            && let Ok(mut grant) = Grant::new(&self.quorum, &self.wanted)
+        {
+            grant.owner.sent_to.fill();
+            grant.was_granted = true;
+            grant.leave(Kept::Result(KeptResult {
+                is_chosen: chosen.is_some(),
+                keeps_lock: false,
+                ..chosen.unwrap_or(&self.first.result).clone()
+            }));
+        }
     }
 
     async fn propose_again(&self) -> Option<KeptResult> {

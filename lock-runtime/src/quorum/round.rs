@@ -27,15 +27,16 @@ pub(super) struct Round {
 impl Round {
     /// Sends nothing yet. The lease counts from now.
     pub(super) fn new(quorum: &Arc<Quorum>, wanted: &Wanted) -> Result<Self, LockError> {
-        let Wanted {
-            key, ttl, tokens, ..
-        } = wanted;
-        let grant = Grant::new(quorum, key, *ttl, *tokens).map_err(|error| {
+        let key = &wanted.key;
+        let grant = Grant::new(quorum, wanted).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");
             LockError::no_quorum(key, reason, Vec::new())
         })?;
         if let Some(remaining) = &wanted.remaining {
             grant.owner.remaining.get_or_init(|| Arc::clone(remaining));
+        }
+        if let Some(limit) = &wanted.result_limit {
+            grant.owner.result_limit.get_or_init(|| Arc::clone(limit));
         }
         // After the grant was counted. Otherwise a shutdown could miss it.
         if !quorum.lifecycle.admits(wanted.origin) {
@@ -159,12 +160,14 @@ impl Round {
 
     /// The lock, or why the call does not get it. Then the nodes that have granted it are released.
     pub(super) async fn conclude(mut self, decision: Decision) -> Result<Grant, NotAcquired> {
-        telemetry::count_attempt(match decision {
-            Decision::Granted => QuorumOutcome::Granted,
-            Decision::Busy | Decision::Done => QuorumOutcome::Busy,
-            Decision::Split => QuorumOutcome::Split,
-            Decision::NoQuorum => QuorumOutcome::Failed,
-        });
+        match decision {
+            Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
+            Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
+            // The attempt continues when there is room for the result.
+            _ if self.wanted.large_result().is_some() => {}
+            Decision::Split => telemetry::count_attempt(QuorumOutcome::Split),
+            Decision::NoQuorum => telemetry::count_attempt(QuorumOutcome::Failed),
+        }
         if decision == Decision::NoQuorum
             && self.read(|replies| replies.iter().flatten().flatten().any(is_objection))
         {

@@ -34,6 +34,7 @@ impl Success {
         let mut kept = self.kept.clone();
         if let Kept::Result(result) = &mut kept {
             result.is_chosen |= self.is_chosen.load(Ordering::Acquire);
+            result.keeps_lock &= !result.is_chosen;
             // A release without the result would be confirmed too. So a result is sent even if its time is over.
             result.left = result
                 .left

@@ -155,6 +155,25 @@ fn no_schedule_gives_a_key_two_results() {
     }
 }
 
+#[cfg(feature = "remember")]
+#[test]
+fn no_moving_lock_repeats_a_result() {
+    let (first, seeds) = (scenario::MOVING_LOCKS, seeds_from_env().unwrap_or(0..20));
+    let (_, failed) = run_all(&(first + seeds.start..first + seeds.end));
+    assert_none_failed(&failed, PRINTED_LINES);
+}
+
+#[cfg(feature = "remember")]
+#[test]
+fn a_refusal_that_frees_the_lock_is_detected() {
+    let seeds = scenario::MOVING_LOCKS + 12..scenario::MOVING_LOCKS + 300;
+    assert_detected(
+        Mutant::RefusalsFreeTheLock,
+        seeds,
+        "although no lock was lost",
+    );
+}
+
 #[test]
 fn a_seed_always_gives_the_same_world() {
     for seed in 0..10 {
@@ -211,8 +230,8 @@ fn wrong_records_of_jobs_are_detected() {
 fn wrong_results_are_detected() {
     // Each search begins at a seed that is likely to end it.
     for (mutant, first, expected) in [
-        (Mutant::ResultsIgnoreTheFence, 270, "different results"),
-        (Mutant::RefusedResultsAreConfirmed, 4, "different results"),
+        (Mutant::ResultsIgnoreTheFence, 297, "different results"),
+        (Mutant::RefusedResultsAreConfirmed, 10, "different results"),
         (Mutant::GrantsHideTheResult, 12, "runs again"),
         (Mutant::RecordsAreLate, 13, "runs again"),
         (Mutant::ClearingsDoNothing, 10, "a cleared result"),

@@ -14,7 +14,7 @@ use super::results::History;
 use super::scenario::Scenario;
 use super::server::ServerRequest;
 use crate::lease::Lease;
-use crate::node::{Action, Token};
+use crate::node::{Action, Kept, Token};
 
 /// One line of the log.
 #[derive(Debug, PartialEq, Eq)]
@@ -163,6 +163,11 @@ impl Recorder {
                 }
             }
             Action::RaiseFence(_) => self.coverage.add(Situation::FenceRaised, 1),
+            // The holder may propose this result again.
+            Action::Release {
+                record: Some(Kept::Result(result)),
+                ..
+            } if result.keeps_lock => {}
             Action::Release { .. } => attempt.is_released = true,
             Action::Acquire { .. } | Action::Look => {}
         }

@@ -1,13 +1,15 @@
-//! Records the calls with `remember`, and checks three promises for each key:
+//! Records the calls with `remember`, and checks four promises for each key:
 //!
 //! - After a majority has confirmed a result, no body begins within its lease.
+//! - After a body has succeeded within its lease, no body begins before that lease is over.
 //! - All callers get the same result, unless their process has counted it as unconfirmed.
 //! - Each result is from a body that has succeeded.
 //!
-//! Each clearing allows one more result. The first two promises allow a node to lose its data if all other nodes have the
+//! Each clearing allows one more result. The first three promises allow a node to lose its data if all other nodes have the
 //! result.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::scenario::{ALL_NODES_VOTE, Scenario};
 use crate::node::KeptResult;
@@ -21,6 +23,8 @@ pub(super) struct Body {
     pub(super) began_at: u64,
     pub(super) has_lease: bool,
     pub(super) has_succeeded: bool,
+    /// From its success until the end of its lease.
+    pub(super) rest_of_lease: Range<u64>,
 }
 
 /// A result that a caller got.
@@ -42,6 +46,7 @@ pub(super) struct History {
     pub(super) returned: Vec<Returned>,
     /// When the last clearing that succeeded had begun.
     pub(super) cleared_at: u64,
+    pub(super) was_forced: bool,
     /// The tokens of all clearings that reached a node.
     clearings: BTreeSet<u64>,
     /// By token and node: when the node first confirmed the result.
@@ -87,7 +92,20 @@ impl History {
         }
         self.disagreement()
             .or_else(|| self.repetition(scenario))
+            .or_else(|| self.overtaking(scenario))
             .or_else(|| self.comeback())
+    }
+
+    fn overtaking(&self, scenario: &Scenario) -> Option<String> {
+        if self.was_forced || !self.clearings.is_empty() || !scenario.is_within_drift {
+            return None;
+        }
+        let mut bodies = self.bodies.iter().enumerate();
+        let (_, again) = bodies.find(|(id, body)| {
+            let overtakes = |earlier: &Body| earlier.rest_of_lease.contains(&body.began_at);
+            body.has_lease && self.bodies[..*id].iter().any(overtakes)
+        })?;
+        Some(format!("runs again although no lock was lost: {again:?}"))
     }
 
     fn disagreement(&self) -> Option<String> {

@@ -33,6 +33,13 @@ pub(super) const JOBS: u64 = 2_000_000;
 /// In each world from this seed on, the clients call functions with `remember` instead.
 pub(super) const RESULTS: u64 = 3_000_000;
 
+/// From this seed on, those functions are long, and the first client loses one node after the other. So its lock moves
+/// between the nodes without being lost.
+pub(super) const MOVING_LOCKS: u64 = 4_000_000;
+
+/// The TTL in those worlds.
+pub(super) const MOVING_TTL: u64 = 150;
+
 /// A deliberate mistake in the nodes. The recorder has to detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
@@ -57,6 +64,8 @@ pub(super) enum Mutant {
     ResultsIgnoreTheFence,
     /// A node confirms a result that it has refused. So the holder returns before a majority has the result.
     RefusedResultsAreConfirmed,
+    /// A node frees the lock even if it refuses the result of the holder.
+    RefusalsFreeTheLock,
     /// A node that grants the lock does not report its result.
     GrantsHideTheResult,
     /// A node confirms a clearing, and keeps the result.
@@ -117,7 +126,9 @@ impl Scenario {
         let mut rng = Rng::new(seed, 1);
         let nodes = if rng.one_in(3) { 5 } else { 3 };
         let clients = 2 + rng.index(2);
-        let keys = if seed >= RESULTS {
+        let keys = if seed >= MOVING_LOCKS {
+            3
+        } else if seed >= RESULTS {
             12
         } else {
             1 + rng.index(2)
@@ -195,7 +206,10 @@ impl Scenario {
     /// Whether messages between the client and the node are lost.
     pub(super) fn is_silent(&self, client: usize, node: usize, at: u64) -> bool {
         let mut silences = self.silences.iter();
+        let (turn, since) = (at / (2 * MOVING_TTL), at % (2 * MOVING_TTL));
+        let is_away = turn % self.nodes as u64 == node as u64 && since < MOVING_TTL * 4 / 3;
         self.is_disconnected(client, at)
+            || self.has_moving_locks() && client == 0 && is_away && at < FAULTS_END
             || silences.any(|silence| {
                 silence.client == client
                     && silence.node == node
@@ -213,6 +227,10 @@ impl Scenario {
 
     pub(super) fn has_results(&self) -> bool {
         self.seed >= RESULTS
+    }
+
+    pub(super) fn has_moving_locks(&self) -> bool {
+        self.seed >= MOVING_LOCKS
     }
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {

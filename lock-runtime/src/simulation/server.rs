@@ -317,6 +317,8 @@ impl Server {
     fn inform(&mut self, request: &Request, mut record: Kept) -> Option<Kept> {
         if let Kept::Result(result) = &mut record {
             result.is_chosen |= self.scenario.has(Mutant::ResultsIgnoreTheFence);
+            result.keeps_lock &=
+                !self.scenario.has(Mutant::RefusalsFreeTheLock) && !result.is_chosen;
             if result.was_cleared() && self.scenario.has(Mutant::ClearingsDoNothing) {
                 return None;
             }

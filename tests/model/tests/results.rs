@@ -2,7 +2,7 @@
 
 use lock_model::results::Role::{Again, Call, Clear, LongCall};
 use lock_model::results::{
-    CLEARED, Flaw, ONCE, OUTLIVES, Protocol, SAME, every_state, finds_violation,
+    CLEARED, Flaw, ONCE, OUTLIVES, Protocol, SAME, UNDER_LEASE, every_state, finds_violation,
 };
 
 const TWO: Protocol = Protocol::new(&[(Call, 1), (Call, 2)]);
@@ -26,6 +26,20 @@ fn three_calls_get_the_same_result() {
 #[test]
 fn a_holder_may_propose_its_result_again() {
     every_state(AGAIN, 9_000);
+}
+
+#[test]
+fn a_body_whose_lease_lasts_is_not_repeated() {
+    every_state(THREE.and_lasting_lease(), 100_000);
+    every_state(AGAIN.and_lasting_lease(), 9_000);
+}
+
+#[test]
+fn a_node_that_refuses_the_result_of_its_holder_must_keep_the_lock() {
+    finds_violation(
+        UNDER_LEASE,
+        THREE.and_lasting_lease().with(Flaw::RefusalFreesLock),
+    );
 }
 
 #[test]
@@ -114,6 +128,12 @@ mod long {
     #[test]
     fn three_calls_with_a_larger_token_and_data_loss_break_no_promise() {
         every_state(THREE.raises(1).and_data_loss(), 700_000);
+    }
+
+    #[test]
+    fn a_second_proposal_within_the_lease_admits_no_other_body() {
+        let all = Protocol::new(&[(Call, 1), (Call, 2), (Again, 3), (Call, 4)]);
+        every_state(all.and_lasting_lease(), 500_000);
     }
 
     #[test]

@@ -39,6 +39,8 @@ pub enum Mode {
         /// The delay on the way to the client.
         answers: Duration,
     },
+    /// All data passes, but each direction of a connection has this many bytes per second.
+    Bandwidth(u32),
     /// The server executes a request that has this word as an argument. Then the connection is reset without an
     /// answer. After this has happened `times` times, all data passes.
     CutAfter {

@@ -3,6 +3,7 @@
 mod commands;
 mod example;
 mod finish;
+mod pressure;
 mod provider;
 mod recipes;
 mod remember;

@@ -97,6 +97,7 @@ impl State {
         Some(KeptResult {
             left: expires.saturating_duration_since(time::now()),
             is_chosen: false,
+            keeps_lock: false,
             ..result.clone()
         })
     }

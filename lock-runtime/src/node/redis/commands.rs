@@ -186,11 +186,18 @@ fn acquire_unless_done(
             command.arg(whole_millis(job.life));
             command.arg(job.is_time.then_some(whole_millis(MOST_AHEAD)))
         }
-        Lookup::Result(Recall::First { room }) => {
-            command.arg("first").arg(room.map(|room| room as u64))
+        Lookup::Result(recall) => {
+            let (name, room) = match recall {
+                Recall::First { room } => ("first", room),
+                Recall::Over => ("over", None),
+                Recall::Clear => ("clear", None),
+            };
+            let limit = request.owner.result_limit.get();
+            command
+                .arg(name)
+                .arg(limit.map_or(u64::MAX, |limit| limit.bytes as u64));
+            command.arg(room.map(|room| room as u64))
         }
-        Lookup::Result(Recall::Over) => command.arg("over"),
-        Lookup::Result(Recall::Clear) => command.arg("clear"),
     };
     command
 }
@@ -236,7 +243,11 @@ fn release(
             command.arg(&*result.text());
             command
                 .arg(whole_millis(result.left))
-                .arg(u64::from(result.is_chosen));
+                .arg(if result.keeps_lock {
+                    2
+                } else {
+                    u64::from(result.is_chosen)
+                });
         }
     }
     command.arg(undeclared);

@@ -72,10 +72,16 @@ pub(super) async fn diagnose(server: &Server, slot: Option<u16>) -> Result<Facts
 /// Whether jobs or `remember` have used this server since it started. Then it knows their script. Without its
 /// other keys and its arguments, the script fails and changes nothing. Some services refuse a script without a key.
 async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
-    /// The script of the release 8cbbeeb, whose processes may share the server.
-    const RELEASED: &str = "1bc0630d02f2bd4564cd5f7333d695f5a710dba8";
+    /// The scripts for jobs in 8cbbeeb and for results in ae43821, whose processes may share the server.
+    const RELEASED: [&str; 2] = [
+        "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
+        "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
+    ];
     let mut questions = redis::pipe();
-    for script in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash(), RELEASED] {
+    for script in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()]
+        .into_iter()
+        .chain(RELEASED)
+    {
         questions.cmd("EVALSHA").arg(script).arg(1).arg(lock);
     }
     let answers = server.send_each(&questions).await?;

@@ -159,7 +159,7 @@ impl Server {
                     ..
                 },
                 Value::Array(answer),
-            ) => read_lookup(*lookup, &answer),
+            ) => read_lookup(request, *lookup, &answer),
             (Action::Acquire { .. }, Value::Nil) => Ok(Answer::granted(0)),
             (Action::Acquire { .. }, Value::BulkString(owner)) => {
                 match Answer::found(&owner, token) {
@@ -273,7 +273,7 @@ impl Server {
 }
 
 /// The answer of `acquire_job.lua` and `acquire_result.lua`.
-fn read_lookup(lookup: Lookup, answer: &[Value]) -> Result<Answer, NodeError> {
+fn read_lookup(request: &Request, lookup: Lookup, answer: &[Value]) -> Result<Answer, NodeError> {
     let kept = |text: &[u8], left: i64| {
         let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
         Ok::<_, NodeError>(match lookup {
@@ -306,6 +306,13 @@ fn read_lookup(lookup: Lookup, answer: &[Value]) -> Result<Answer, NodeError> {
                 Ok(Answer::Held(LockOwner(owner.as_slice().into())))
             }
             (b"unreadable", []) => Ok(Answer::Unreadable),
+            (b"large", [Value::Int(bytes)]) => {
+                let limit = request.owner.result_limit.get().ok_or(NOT_REDIS)?;
+                limit.report(usize::try_from(*bytes).map_err(|_| NOT_REDIS)?);
+                Err(NodeError::not_asked(
+                    "its result is too large for this attempt",
+                ))
+            }
             (b"full", []) => Ok(Answer::Full),
             (b"ahead", [Value::Int(millis)]) => {
                 Ok(Answer::Ahead(Duration::from_millis(millis.unsigned_abs())))

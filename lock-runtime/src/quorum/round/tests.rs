@@ -8,7 +8,7 @@ use tokio::time::advance;
 
 use super::*;
 use crate::node::{Content, Kind, MemoryNode, Node, ReplyTo};
-use crate::quorum::{Fences, Origin, Strategy};
+use crate::quorum::{Fences, Strategy};
 use crate::runtime::Runtime;
 
 const TTL: Duration = Duration::from_secs(8);
@@ -35,12 +35,9 @@ fn quorum(nodes: &[&Arc<dyn Node>]) -> Arc<Quorum> {
 
 fn wanted() -> Wanted {
     Wanted {
-        key: "k".into(),
-        ttl: TTL,
         tokens: 1,
         lookup: Some(Lookup::Result(Recall::First { room: None })),
-        origin: Origin::New,
-        remaining: None,
+        ..Wanted::new(&"k".into(), TTL)
     }
 }
 
@@ -55,6 +52,7 @@ fn result(token: u64, left: Duration) -> Kept {
         content: Arc::new(content),
         left,
         is_chosen: false,
+        keeps_lock: false,
     })
 }
 

@@ -128,14 +128,7 @@ fn rival() -> Answer {
 }
 
 fn wanted(key: &LockKey) -> Wanted {
-    Wanted {
-        key: key.clone(),
-        ttl: TTL,
-        tokens: 0,
-        origin: super::Origin::New,
-        remaining: None,
-        lookup: None,
-    }
+    Wanted::new(key, TTL)
 }
 
 /// A slow node has the lock too. Its release is sent at once, after the request.

@@ -11,7 +11,7 @@ use crate::manager::LockRequest;
 use crate::simulation::coverage::Situation;
 use crate::simulation::network::Shared;
 use crate::simulation::results::{Body, History, Returned};
-use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT};
+use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT, MOVING_TTL};
 use crate::{LockError, OnLost};
 
 /// No result expires in a world.
@@ -33,6 +33,9 @@ impl Worker {
         let key = format!("key-{}", newest.saturating_sub(age));
         let began_at = self.clock.now();
         record(&self.shared, &key, |history| history.calls.push(began_at));
+        if self.shared.scenario.has_moving_locks() {
+            return self.pay_slowly(&key).await;
+        }
         let longest = if self.rng.one_in(3) { MAX_TTL } else { 120 };
         let ttl = Duration::from_millis(self.rng.between(60, longest));
         let on_lost = if self.rng.one_in(2) {
@@ -57,7 +60,10 @@ impl Worker {
                     });
                 }
             }
-            1 => drop(self.manager.force_release(&key).await),
+            1 => {
+                record(&self.shared, &key, |history| history.was_forced = true);
+                drop(self.manager.force_release(&key).await);
+            }
             // A plain lock raises the fencing token, and ignores the result.
             2 => drop(request.fenced(true).run(|_| sleep(plan.takes)).await),
             3..12 => {
@@ -67,6 +73,20 @@ impl Worker {
             }
             _ => drop(self.pay(&key, request, plan).await),
         }
+    }
+
+    async fn pay_slowly(&mut self, key: &str) {
+        let request = self
+            .manager
+            .lock(key)
+            .ttl(Duration::from_millis(MOVING_TTL));
+        let request = request.wait(self.up_to(MAX_TTL));
+        let plan = Plan {
+            takes: Duration::from_millis(self.rng.between(4 * MOVING_TTL, 7 * MOVING_TTL)),
+            succeeds: true,
+            stops_on_cancel: true,
+        };
+        drop(self.pay(key, request, plan).await);
     }
 
     /// Nothing fails any more, so each caller has to get a result.
@@ -103,14 +123,19 @@ impl Worker {
                 began_at: clock.now(),
                 has_lease: !lease.remaining().is_zero(),
                 has_succeeded: false,
+                rest_of_lease: 0..0,
             };
             let id = record(&shared, &name, |history| {
                 history.bodies.push(body);
                 history.bodies.len() - 1
             });
             sleep(plan.takes).await;
+            let left = u64::try_from(lease.remaining().as_millis()).expect("a short lease");
             record(&shared, &name, |history| {
                 history.bodies[id].has_succeeded = plan.succeeds;
+                if plan.succeeds {
+                    history.bodies[id].rest_of_lease = clock.now()..clock.now() + left;
+                }
             });
             plan.succeeds.then_some(id).ok_or(())
         };

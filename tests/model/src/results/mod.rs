@@ -6,6 +6,7 @@
 //! - An attempt decides on any subset of its answers, or stops at any moment.
 //! - A release with a result arrives at any later time, several times, or never.
 //! - A lock ends on a node at any time. This includes wrong clocks, forced releases and `on_lost = continue`.
+//!   With [`Protocol::and_lasting_lease`], the first attempt keeps a majority, although the nodes of that majority change.
 //!
 //! # What the model leaves out
 //!
@@ -22,7 +23,7 @@ mod steps;
 
 use crate::check;
 
-pub use model::{CLEARED, ONCE, OUTLIVES, SAME};
+pub use model::{CLEARED, ONCE, OUTLIVES, SAME, UNDER_LEASE};
 
 /// The attempts, and what else can happen.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,7 @@ pub struct Protocol {
     attempts: &'static [(Role, u8)],
     raises: u8,
     loses_data: bool,
+    has_lasting_lease: bool,
     flaw: Option<Flaw>,
 }
 
@@ -55,6 +57,8 @@ pub enum Flaw {
     RaiseWithoutRead,
     /// A confirmed result is not written to the nodes that refused it.
     RefusalIsFinal,
+    /// A node frees the lock even if it refuses the result of the holder.
+    RefusalFreesLock,
     /// A caller returns the result of one node.
     OneAnswerIsEnough,
     /// A caller returns the result with the largest token among the answers of a majority.
@@ -84,6 +88,7 @@ impl Protocol {
             attempts,
             raises: 0,
             loses_data: false,
+            has_lasting_lease: false,
             flaw: None,
         }
     }
@@ -99,6 +104,15 @@ impl Protocol {
     pub const fn and_data_loss(self) -> Self {
         Self {
             loses_data: true,
+            ..self
+        }
+    }
+
+    /// If the body of the first attempt begins within its lease, that lease does not end.
+    #[must_use]
+    pub const fn and_lasting_lease(self) -> Self {
+        Self {
+            has_lasting_lease: true,
             ..self
         }
     }

@@ -9,6 +9,8 @@ use super::{Protocol, Role};
 pub const SAME: &str = "all callers get the same result";
 /// After a majority has confirmed a result, no body begins within its lease, unless the result was cleared.
 pub const ONCE: &str = "a confirmed body is not repeated";
+/// After a body has begun, and while its lease lasts, no other body begins within its own lease.
+pub const UNDER_LEASE: &str = "a body whose lock was never lost is not repeated";
 /// A call that begins after a confirmed clearing gets no result that was proposed before the clearing.
 pub const CLEARED: &str = "a cleared result is not returned";
 /// A result that a confirmed clearing has seen stays hidden for its whole life, even if a node still has it.
@@ -79,12 +81,12 @@ impl Model for System {
         match event {
             Event::Acquire(attempt, node) => next.acquire(protocol, attempt, node),
             Event::Decide(attempt, missing) => next.decide(protocol, attempt, missing),
-            Event::Relock(attempt, node) => next.nodes[node].owner = Some(attempt),
+            Event::Relock(attempt, node) => next.lock(last.owner(protocol, attempt), node),
             Event::Release(attempt, node) => next.release(protocol, attempt, node),
             Event::LoseData(attempt, node) => next.lose_data(protocol, attempt, node),
         }
         let next = next.canonical(protocol);
-        (next != *last).then_some(next)
+        (next != *last && !next.has_lost_lease()).then_some(next)
     }
 
     /// The promises (`always`), and events that must happen in some run (`sometimes`).
@@ -92,6 +94,9 @@ impl Model for System {
         let mut properties = vec![
             Property::always(SAME, |_, state: &State| state.broken != Some(Broken::Same)),
             Property::always(ONCE, |_, state: &State| state.broken != Some(Broken::Once)),
+            Property::always(UNDER_LEASE, |_, state: &State| {
+                state.broken != Some(Broken::UnderLease)
+            }),
             Property::always(CLEARED, |_, state: &State| {
                 state.broken != Some(Broken::Cleared)
             }),
@@ -102,6 +107,7 @@ impl Model for System {
                     let phases = &state.phases[..protocol.attempts.len()];
                     phases.iter().all(|phase| matches!(phase, Phase::Chosen(_)))
                         && state.has_lost_data == protocol.loses_data
+                        && state.is_leased == protocol.has_lasting_lease
                 },
             ),
         ];

@@ -1,6 +1,6 @@
 //! What the nodes and the attempts store, and what the promises need to know about the past.
 
-use super::{Flaw, Protocol};
+use super::{Flaw, Protocol, Role};
 use crate::votes::majority;
 
 pub(super) const NODES: usize = 3;
@@ -57,6 +57,8 @@ impl Answer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Node {
     pub(super) owner: Option<u8>,
+    /// The first attempt had the lock here, and the lock has not expired. It may be released.
+    pub(super) is_leased: bool,
     pub(super) fence: u8,
     pub(super) record: Option<Record>,
     pub(super) answers: [Answer; ATTEMPTS],
@@ -83,6 +85,8 @@ pub(crate) struct State {
     pub(super) phases: [Phase; ATTEMPTS],
     pub(super) raises: u8,
     pub(super) has_lost_data: bool,
+    /// The body of the first attempt has begun, and its lease does not end.
+    pub(super) is_leased: bool,
     /// The attempts that had not begun when the clearing was confirmed.
     pub(super) is_after_clearing: [bool; ATTEMPTS],
     /// The attempts whose results the clearing has seen.
@@ -98,6 +102,7 @@ pub(crate) struct State {
 pub(super) enum Broken {
     Same,
     Once,
+    UnderLease,
     Cleared,
 }
 
@@ -127,6 +132,31 @@ impl State {
             .any(|node| node.answers[id] != Answer::None)
     }
 
+    /// Whether the lease that must last has ended.
+    pub(super) fn has_lost_lease(&self) -> bool {
+        self.is_leased && self.nodes.iter().filter(|node| node.is_leased).count() < MAJORITY
+    }
+
+    /// A holder within its lease proposes its result again under the lock that it has.
+    pub(super) fn owner(&self, protocol: &Protocol, attempt: u8) -> u8 {
+        if self.is_leased && protocol.role(attempt) == Role::Again {
+            0
+        } else {
+            attempt
+        }
+    }
+
+    /// Another lock on this node has ended just before.
+    pub(super) fn lock(&mut self, owner: u8, node: usize) {
+        let node = &mut self.nodes[node];
+        if owner == 0 {
+            node.is_leased = self.is_leased;
+        } else if node.owner == Some(0) {
+            node.is_leased = false;
+        }
+        node.owner = Some(owner);
+    }
+
     pub(super) fn is_cleared(&self) -> bool {
         self.phases
             .iter()
@@ -138,6 +168,7 @@ impl State {
         for node in &mut self.nodes {
             node.owner = node.owner.filter(|owner| {
                 matches!(self.phases[usize::from(*owner)], Phase::Asking { .. })
+                    || self.is_leased && *owner == 0
                     || protocol.has(Flaw::LockReplacesFence)
             });
         }

@@ -12,6 +12,7 @@ impl Node {
         attempt: u8,
         mut record: Record,
         is_chosen: bool,
+        keeps_lock: bool,
     ) -> bool {
         let is_ours = self.owner.take_if(|owner| *owner == attempt).is_some();
         let is_allowed = match protocol.flaw {
@@ -29,17 +30,20 @@ impl Node {
                 self.record.is_some_and(|old| old.lives_long) && !protocol.has(Flaw::LifeShortened);
             self.record = Some(record);
         }
-        self.owner.is_none()
-            && self
-                .record
-                .is_some_and(|stored| stored.token == record.token)
+        let is_stored = self
+            .record
+            .is_some_and(|stored| stored.token == record.token);
+        if is_ours && !is_stored && keeps_lock && !protocol.has(Flaw::RefusalFreesLock) {
+            self.owner = Some(attempt);
+        }
+        self.owner.is_none() && is_stored
     }
 }
 
 impl State {
     /// `acquire_result.lua`. The lock of another attempt has ended just before.
-    pub(super) fn acquire(&mut self, protocol: &Protocol, attempt: u8, node: usize) {
-        let (id, node) = (usize::from(attempt), &mut self.nodes[node]);
+    pub(super) fn acquire(&mut self, protocol: &Protocol, attempt: u8, position: usize) {
+        let (id, node) = (usize::from(attempt), &mut self.nodes[position]);
         let Phase::Asking {
             token, is_raised, ..
         } = self.phases[id]
@@ -66,8 +70,8 @@ impl State {
             stored: if stored < token { 0 } else { stored },
             record: node.record.filter(|_| !only_raises),
         };
-        node.owner = Some(attempt);
         node.fence = node.fence.max(token);
+        self.lock(self.owner(protocol, attempt), position);
     }
 
     /// `verdict::done` and `Round::prepare`, with the answers of all nodes except `missing`.
@@ -161,6 +165,14 @@ matches!(phase, Phase::Writing(record) | Phase::Chosen(record) if record.value =
                 if has_lease && self.is_confirmed[usize::from(was_cleared)..].contains(&true) {
                     self.broken = Some(Broken::Once);
                 }
+                if has_lease && self.is_leased {
+                    self.broken = Some(Broken::UnderLease);
+                } else if has_lease && attempt == 0 && protocol.has_lasting_lease {
+                    self.is_leased = true;
+                    for node in &mut self.nodes {
+                        node.is_leased = node.owner == Some(0);
+                    }
+                }
                 if protocol.has(Flaw::HolderReturnsEarly) {
                     self.answer(id, own(attempt).0);
                 }
@@ -178,12 +190,15 @@ matches!(phase, Phase::Writing(record) | Phase::Chosen(record) if record.value =
     }
 
     pub(super) fn release(&mut self, protocol: &Protocol, attempt: u8, node: usize) {
+        let owner = self.owner(protocol, attempt);
+        let keeps_lock = self.is_leased && owner == 0;
         let (id, node) = (usize::from(attempt), &mut self.nodes[node]);
         let (Phase::Writing(record) | Phase::Chosen(record)) = self.phases[id] else {
             return;
         };
         let is_chosen = self.phases[id] == Phase::Chosen(record);
-        if !node.release(protocol, attempt, record, is_chosen) || is_chosen {
+        if !node.release(protocol, owner, record, is_chosen, keeps_lock && !is_chosen) || is_chosen
+        {
             return;
         }
         node.answers[id] = Answer::Confirmed;

@@ -113,12 +113,21 @@ impl Connection {
         queue: mpsc::Sender<Chunk>,
     ) -> io::Result<()> {
         let mut buffer = vec![0; CHUNK];
+        let mut last_due = Instant::now();
         loop {
             let length = from.read(&mut buffer).await?;
             if length == 0 {
                 return Ok(());
             }
-            let due = Instant::now() + self.delay(direction);
+            let due = match *self.mode.borrow() {
+                Mode::Bandwidth(bytes) => {
+                    let length = u32::try_from(length).expect("a short chunk");
+                    Some(last_due.max(Instant::now()) + Duration::from_secs(1) * length / bytes)
+                }
+                _ => None,
+            };
+            let due = due.unwrap_or_else(|| Instant::now() + self.delay(direction));
+            last_due = due;
             let chunk = Chunk {
                 due,
                 bytes: buffer[..length].to_vec(),
@@ -246,7 +255,11 @@ impl Mode {
         match self {
             Self::Refuse | Self::Blackhole => false,
             Self::HoldAnswers => direction == Direction::Requests,
-            Self::Pass | Self::DropAnswers | Self::Delay { .. } | Self::CutAfter { .. } => true,
+            Self::Pass
+            | Self::DropAnswers
+            | Self::Delay { .. }
+            | Self::Bandwidth(_)
+            | Self::CutAfter { .. } => true,
         }
     }
 }

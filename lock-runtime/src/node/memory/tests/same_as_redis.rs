@@ -79,12 +79,13 @@ fn result() -> impl Strategy<Value = KeptResult> {
             payload: payload.into(),
         },
     );
-    (1..6_u64, content.prop_map(Arc::new), hours(), any::<bool>()).prop_map(
-        |(token, content, left, is_chosen)| KeptResult {
+    (1..6_u64, content.prop_map(Arc::new), hours(), 0..3).prop_map(
+        |(token, content, left, mode)| KeptResult {
             token,
             content,
             left,
-            is_chosen,
+            is_chosen: mode == 1,
+            keeps_lock: mode == 2,
         },
     )
 }

@@ -65,6 +65,9 @@ impl InFlight {
         self.shared
             .in_flight
             .store(self.callers.len(), Ordering::Release);
+        if let Some(owed @ 1..) = caller.as_ref().map(Caller::owed) {
+            self.shared.owed.fetch_sub(owed, Ordering::Relaxed);
+        }
         match caller {
             Some(Caller::Lock(server, request)) => match self.answers.pop() {
                 Some(first) => server.read_pair(request, [first, value]),
@@ -75,7 +78,7 @@ impl InFlight {
                 // The caller may have stopped waiting.
                 drop(caller.send(Ok(mem::take(&mut self.answers))));
             }
-            Some(Caller::Nobody(_)) => self.answers.clear(),
+            Some(Caller::Nobody { .. }) => self.answers.clear(),
             None => return Err((ErrorKind::Parse, "an answer without a request").into()),
         }
         Ok(())
@@ -90,7 +93,10 @@ impl InFlight {
                 if deadline.at() > now {
                     return Some(deadline.at());
                 }
-                let nobody = Caller::Nobody(caller.answers());
+                let nobody = Caller::Nobody {
+                    answers: caller.answers(),
+                    owed: caller.owed(),
+                };
                 if let Caller::Lock(server, queued) = mem::replace(caller, nobody) {
                     server.read(queued, Err(deadline.missed()));
                 }

@@ -68,6 +68,9 @@ impl Room {
 
 const TOO_MANY: &str = "too many requests are waiting for answers";
 
+/// The bytes of large results that a server may owe. Renewals wait behind them, even if their callers have given up.
+const MOST_OWED: usize = 1 << 20;
+
 /// What happens if a server does not answer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
@@ -114,6 +117,8 @@ struct Shared {
     is_silent: AtomicBool,
     /// How many callers the task has taken from the outbox, and has not answered.
     in_flight: AtomicUsize,
+    /// See [`MOST_OWED`].
+    owed: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -138,8 +143,11 @@ enum Caller {
     Lock(Arc<dyn ReadAnswer>, QueuedRequest),
     /// Waits for this number of answers.
     Commands(oneshot::Sender<RedisResult<Vec<Value>>>, usize),
-    /// This number of answers is not needed.
-    Nobody(usize),
+    /// Its answers are not needed.
+    Nobody {
+        answers: usize,
+        owed: usize,
+    },
 }
 
 impl Connection {
@@ -174,18 +182,28 @@ impl Connection {
         let room = if is_release { Room::ALL } else { Room::HALF };
         let mut outbox = self.0.outbox();
         let before = self.0.unanswered(&outbox);
+        let owed = request.request.large_answer();
         let refused = match outbox.refuses(room, before) {
             Some(error) => Err(NodeError::unreachable(text(&error))),
+            None if owed > 0 && self.0.owed.load(Ordering::Relaxed) >= MOST_OWED => {
+                Err(NodeError::not_asked("it has not sent earlier results yet"))
+            }
             None => request.request.may_leave(request.reply.node()),
         };
         if let Err(error) = refused {
             drop(outbox);
             return server.read(request, Err(error));
         }
+        if owed > 0 {
+            self.0.owed.fetch_add(owed, Ordering::Relaxed);
+        }
         let mut needs_task = outbox.bytes.is_empty();
         if request.is_asking {
             outbox.bytes.extend(b"*1\r\n$6\r\nASKING\r\n");
-            outbox.callers.push_back(Caller::Nobody(1));
+            outbox.callers.push_back(Caller::Nobody {
+                answers: 1,
+                owed: 0,
+            });
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
@@ -253,7 +271,15 @@ impl Caller {
     fn answers(&self) -> usize {
         match self {
             Self::Lock(_, request) => 1 + usize::from(request.is_pair),
-            Self::Commands(_, count) | Self::Nobody(count) => *count,
+            Self::Commands(_, answers) | Self::Nobody { answers, .. } => *answers,
+        }
+    }
+
+    fn owed(&self) -> usize {
+        match self {
+            Self::Lock(_, queued) => queued.request.large_answer(),
+            Self::Nobody { owed, .. } => *owed,
+            Self::Commands(..) => 0,
         }
     }
 
@@ -264,7 +290,7 @@ impl Caller {
             }
             // The caller may have stopped waiting.
             Self::Commands(caller, _) => drop(caller.send(Err(error.clone()))),
-            Self::Nobody(_) => {}
+            Self::Nobody { .. } => {}
         }
     }
 }

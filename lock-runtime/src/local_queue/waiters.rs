@@ -1,0 +1,86 @@
+//! The callers that wait for one lock. No step looks at all of them, except a shutdown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::sync::oneshot;
+
+use super::{Needs, Turn};
+use crate::node::Lookup;
+use crate::quorum::{NotAcquired, Origin};
+
+#[derive(Debug)]
+pub(super) struct Waiter {
+    pub(super) needs: Needs,
+    pub(super) caller: oneshot::Sender<Result<Turn, NotAcquired>>,
+}
+
+/// Callers that get the same answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Group {
+    /// Their time is over.
+    Overdue,
+    LookingFor(Lookup),
+}
+
+/// See the [module](self). Their numbers are in the order in which they came.
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    by_number: BTreeMap<u64, Waiter>,
+    groups: BTreeSet<(Group, u64)>,
+}
+
+impl Waiters {
+    pub(super) fn insert(&mut self, number: u64, waiter: Waiter) {
+        if let Some(lookup) = waiter.needs.lookup {
+            self.groups.insert((Group::LookingFor(lookup), number));
+        }
+        self.by_number.insert(number, waiter);
+    }
+
+    pub(super) fn set_overdue(&mut self, number: u64) {
+        if self.by_number.contains_key(&number) {
+            self.groups.insert((Group::Overdue, number));
+        }
+    }
+
+    pub(super) fn remove(&mut self, number: u64) -> Option<Waiter> {
+        let waiter = self.by_number.remove(&number)?;
+        self.groups.remove(&(Group::Overdue, number));
+        if let Some(lookup) = waiter.needs.lookup {
+            self.groups.remove(&(Group::LookingFor(lookup), number));
+        }
+        Some(waiter)
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.by_number.len()
+    }
+
+    pub(super) fn next_needs(&self) -> Option<Needs> {
+        self.by_number.values().next().map(|waiter| waiter.needs)
+    }
+
+    pub(super) fn take_next(&mut self) -> Option<Waiter> {
+        self.remove(*self.by_number.keys().next()?)
+    }
+
+    pub(super) fn first_of(&self, group: Group) -> Option<u64> {
+        let mut members = self.groups.range((group, 0)..=(group, u64::MAX));
+        members.next().map(|(_, number)| *number)
+    }
+
+    pub(super) fn take_group(&mut self, group: Group) -> Vec<Waiter> {
+        std::iter::from_fn(|| self.remove(self.first_of(group)?)).collect()
+    }
+
+    pub(super) fn take_from(&mut self, origin: Origin) -> Vec<Waiter> {
+        let waiters = self.by_number.iter();
+        let refused = waiters.filter(|(_, waiter)| waiter.needs.origin == origin);
+        let numbers: Vec<_> = refused.map(|(number, _)| *number).collect();
+        numbers
+            .into_iter()
+            .filter_map(|number| self.remove(number))
+            .collect()
+    }
+}
