@@ -1,12 +1,13 @@
 //! Cron expressions. `croner` and `jiff` compute the due times.
 
+mod syntax;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use croner::parser::{CronParser, FixedTimeRule, Year};
-use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
 use crate::timetable::Calendar;
@@ -14,7 +15,8 @@ use crate::timetable::Calendar;
 /// A cron expression and its time zone. Parse one at the start of your service if it comes from settings.
 ///
 /// It has five fields: minute, hour, day, month and weekday. With six fields, the second is first. `@hourly`, `@daily`,
-/// `@weekly`, `@monthly` and `@yearly` work too. Monday is 1, and Sunday is 0 or 7.
+/// `@weekly`, `@monthly` and `@yearly` work too. Monday is 1, and Sunday is 0 or 7. `CRON_TZ=Asia/Tokyo` before the fields
+/// sets the zone.
 ///
 /// ```
 /// let nightly = "0 3 * * *".parse::<lock_runtime::Cron>()?.zone("Europe/Berlin")?;
@@ -25,6 +27,8 @@ use crate::timetable::Calendar;
 pub struct Cron {
     pattern: Arc<croner::Cron>,
     zone: TimeZone,
+    /// The zone is that of `CRON_TZ`.
+    has_own_zone: bool,
 }
 
 /// Why a cron expression or a time zone is invalid.
@@ -33,19 +37,17 @@ pub struct Cron {
 pub struct CronError(String);
 
 impl Cron {
-    /// The same expression in another zone than UTC.
+    /// The same expression in another zone than UTC, or than that of its `CRON_TZ`.
     ///
     /// # Errors
     ///
     /// If the name is no IANA name, such as `Europe/Berlin`.
     pub fn zone(self, name: &str) -> Result<Self, CronError> {
-        // The files of a machine may differ from those of other replicas, so they are never used.
-        match TimeZoneDatabase::bundled().get(name) {
-            Ok(zone) if !zone.is_unknown() => Ok(Self { zone, ..self }),
-            _ => Err(CronError(format!(
-                "unknown time zone {name:?}; use an IANA name, such as \"Europe/Berlin\""
-            ))),
-        }
+        Ok(Self {
+            zone: syntax::zone(name).map_err(CronError)?,
+            has_own_zone: false,
+            ..self
+        })
     }
 
     /// The first due time that is later than this time. `None`: the time is outside of the years 1970 to 5000.
@@ -88,7 +90,13 @@ impl Calendar for Cron {
     }
 
     fn in_zone(&self, zone: &str) -> Result<Arc<dyn Calendar>, String> {
-        Ok(Arc::new(self.clone().zone(zone).map_err(|error| error.0)?))
+        let moved = self.clone().zone(zone).map_err(|error| error.0)?;
+        if self.has_own_zone && moved.zone.iana_name() != self.zone.iana_name() {
+            return Err(format!(
+                "`zone` is {zone:?}, but CRON_TZ in the expression names another zone; remove one"
+            ));
+        }
+        Ok(Arc::new(moved))
     }
 }
 
@@ -96,56 +104,14 @@ impl FromStr for Cron {
     type Err = CronError;
 
     fn from_str(text: &str) -> Result<Self, CronError> {
-        let invalid = |reason: &str| {
-            let reason = reason.trim_end_matches('.');
-            CronError(format!(
-                "invalid cron expression {text:?}: {reason}; write minute, hour, day, month and weekday, as in \"0 3 * * *\""
-            ))
-        };
-        // With this rule, `30 2,14 * * *` also runs twice on the days when summer time begins and ends.
-        let parser = CronParser::builder()
-            .year(Year::Disallowed)
-            .fixed_time_rule(FixedTimeRule::NoWildcard)
-            .build();
-        let pattern = parser
-            .parse(text)
-            .map_err(|error| invalid(&wrong_field(text).unwrap_or_else(|| error.to_string())))?;
-        let cron = Self {
+        let (pattern, zone) = syntax::read(text)
+            .map_err(|reason| CronError(format!("invalid cron expression {text:?}: {reason}")))?;
+        Ok(Self {
             pattern: Arc::new(pattern),
-            zone: TimeZone::UTC,
-        };
-        cron.next_after(UNIX_EPOCH)
-            .ok_or_else(|| invalid("it is never due"))?;
-        Ok(cron)
-    }
-}
-
-/// The errors of `croner` name no field, so each field is parsed alone.
-fn wrong_field(text: &str) -> Option<String> {
-    const FIELDS: [(&str, &str); 6] = [
-        ("second", "0 to 59"),
-        ("minute", "0 to 59"),
-        ("hour", "0 to 23"),
-        ("day", "1 to 31"),
-        ("month", "1 to 12"),
-        ("weekday", "0 to 7"),
-    ];
-    let values: Vec<_> = text.split_whitespace().collect();
-    let first = FIELDS
-        .len()
-        .checked_sub(values.len())
-        .filter(|first| *first <= 1)?;
-    values
-        .into_iter()
-        .zip(first..)
-        .find_map(|(value, position)| {
-            let mut alone = ["*"; 6];
-            alone[position] = value;
-            let error = alone.join(" ").parse::<croner::Cron>().err()?.to_string();
-            let reason = error.rsplit(": ").next()?;
-            let (name, range) = FIELDS[position];
-            Some(format!("the {name} ({range}) is {value:?}: {reason}"))
+            has_own_zone: zone.is_some(),
+            zone: zone.unwrap_or(TimeZone::UTC),
         })
+    }
 }
 
 impl fmt::Display for Cron {

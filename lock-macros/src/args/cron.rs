@@ -1,5 +1,8 @@
 //! Reads `cron`, `zone` and `catch_up`. Literals are checked as `Cron` of the runtime checks them.
 
+#[cfg(feature = "cron")]
+mod syntax;
+
 use std::time::Duration;
 
 use syn::{Error, Expr, Result};
@@ -24,65 +27,17 @@ pub(super) fn schedule(value: Expr) -> Result<Expr> {
 
 #[cfg(feature = "cron")]
 fn fault(text: &str) -> Option<String> {
-    use croner::parser::{CronParser, Year};
-
     if crate::duration::parse(text).is_ok() {
         return Some(format!("{text:?} is a period: write `every = {text:?}`"));
     }
-    let reason = match CronParser::builder()
-        .year(Year::Disallowed)
-        .build()
-        .parse(text)
-    {
-        Ok(pattern) => {
-            let start = jiff::Timestamp::UNIX_EPOCH.to_zoned_datetime(jiff::tz::TimeZone::UTC);
-            pattern.find_next_occurrence(&start, true).err()?;
-            "it is never due".to_owned()
-        }
-        Err(error) => wrong_field(text).unwrap_or_else(|| error.to_string()),
-    };
-    let reason = reason.trim_end_matches('.');
-    Some(format!(
-        "invalid cron expression: {reason}; write minute, hour, day, month and weekday, as in \"0 3 * * *\""
-    ))
-}
-
-/// The errors of `croner` name no field, so each field is parsed alone.
-#[cfg(feature = "cron")]
-fn wrong_field(text: &str) -> Option<String> {
-    const FIELDS: [(&str, &str); 6] = [
-        ("second", "0 to 59"),
-        ("minute", "0 to 59"),
-        ("hour", "0 to 23"),
-        ("day", "1 to 31"),
-        ("month", "1 to 12"),
-        ("weekday", "0 to 7"),
-    ];
-    let values: Vec<_> = text.split_whitespace().collect();
-    let first = FIELDS
-        .len()
-        .checked_sub(values.len())
-        .filter(|first| *first <= 1)?;
-    values
-        .into_iter()
-        .zip(first..)
-        .find_map(|(value, position)| {
-            let mut alone = ["*"; 6];
-            alone[position] = value;
-            let error = alone.join(" ").parse::<croner::Cron>().err()?.to_string();
-            let reason = error.rsplit(": ").next()?;
-            let (name, range) = FIELDS[position];
-            Some(format!("the {name} ({range}) is {value:?}: {reason}"))
-        })
+    let reason = syntax::read(text).err()?;
+    Some(format!("invalid cron expression: {reason}"))
 }
 
 pub(super) fn zone(value: Expr) -> Result<Expr> {
     #[cfg(feature = "cron")]
     if let Some(name) = string(&value)
-        && jiff::tz::TimeZoneDatabase::bundled()
-            .get(&name.value())
-            .ok()
-            .is_none_or(|zone| zone.is_unknown())
+        && syntax::zone(&name.value()).is_err()
     {
         let problem = "unknown time zone: use an IANA name, as in `zone = \"Europe/Berlin\"`";
         return Err(Error::new_spanned(value, problem));

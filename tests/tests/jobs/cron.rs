@@ -1,5 +1,7 @@
 //! One call of a job with `cron`. Time is paused.
 
+mod dialects;
+
 use super::TTL;
 use super::pods::*;
 use lock_runtime::{Cron, LockError, LockManager, distributed_lock};

@@ -31,4 +31,16 @@ async fn two_schedules() {}
 #[distributed_lock(key = "report", ttl = "30s", every = "1h", zone = "UTC")]
 async fn unused_zone() {}
 
+#[distributed_lock(key = "report", ttl = "30s", cron = "@every 5m")]
+async fn period_of_robfig() {}
+
+#[distributed_lock(key = "report", ttl = "30s", cron = "0 0 12 ? * 2-6 *")]
+async fn weekdays_of_quartz() {}
+
+#[distributed_lock(key = "report", ttl = "30s", cron = "CRON_TZ=Tokyo 0 12 * * *")]
+async fn no_zone_in_the_expression() {}
+
+#[distributed_lock(key = "report", ttl = "30s", cron = "CRON_TZ=Asia/Tokyo 0 4/10 22-2 ? * FRI-MON *")]
+async fn accepted() {}
+
 fn main() {}

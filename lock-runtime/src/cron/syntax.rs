@@ -1,0 +1,248 @@
+//! Translates the expressions of crontab, Quartz, Spring and robfig/cron for `croner`, and explains mistakes.
+//!
+//! `lock-runtime` and `lock-macros` each have this file, because neither can import the code of the other. A test
+//! compares the two.
+
+use croner::parser::{CronParser, FixedTimeRule, Year};
+use jiff::Timestamp;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+const FORMAT: &str = "write minute, hour, day, month and weekday, as in \"0 3 * * *\"";
+
+const USE_NAMES: &str = "Quartz counts Sunday as 1, and crontab as 0; write names, as in MON-FRI";
+
+struct Field {
+    name: &'static str,
+    first: usize,
+    last: usize,
+    /// The names of the values, from `first` on.
+    names: &'static str,
+}
+
+const fn field(name: &'static str, first: usize, last: usize, names: &'static str) -> Field {
+    Field {
+        name,
+        first,
+        last,
+        names,
+    }
+}
+
+const MONTHS: &str =
+    "JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER";
+
+const WEEKDAYS: &str = "SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY";
+
+const FIELDS: [Field; 6] = [
+    field("second", 0, 59, ""),
+    field("minute", 0, 59, ""),
+    field("hour", 0, 23, ""),
+    field("day", 1, 31, ""),
+    field("month", 1, 12, MONTHS),
+    field("weekday", 0, 7, WEEKDAYS),
+];
+
+/// Returns the pattern, and the zone of `CRON_TZ`. An error has the cause and the fix.
+pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
+    let mut words: Vec<_> = text.split_whitespace().collect();
+    let own_zone = match words.first().and_then(|word| word.split_once('=')) {
+        Some(("CRON_TZ" | "TZ", name)) => {
+            words.remove(0);
+            Some(zone(name.trim_matches(['"', '\'']))?)
+        }
+        _ => None,
+    };
+    let pattern = parse(&translate(&words)?)?;
+    let start = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
+    match pattern.find_next_occurrence(&start, false) {
+        Ok(_) => Ok((pattern, own_zone)),
+        Err(_) => Err(format!("it is never due; {FORMAT}")),
+    }
+}
+
+/// The files of a machine may differ from those of other replicas, so they are never used.
+pub(super) fn zone(name: &str) -> Result<TimeZone, String> {
+    let zone = TimeZoneDatabase::bundled().get(name).ok();
+    zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
+        format!("unknown time zone {name:?}; use an IANA name, such as \"Europe/Berlin\"")
+    })
+}
+
+fn parse(text: &str) -> Result<croner::Cron, String> {
+    let parser = CronParser::builder()
+        .year(Year::Disallowed)
+        // `4/10` means `4-59/10`.
+        .sloppy_ranges(true)
+        // With this rule, `30 2,14 * * *` also runs twice on the days when summer time begins and ends.
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .build();
+    parser.parse(text).map_err(|error| {
+        let error = error.to_string();
+        let reason = error.split_once(": ").map_or(&*error, |(_, reason)| reason);
+        format!("{}; {FORMAT}", reason.trim_end_matches('.'))
+    })
+}
+
+fn translate(words: &[&str]) -> Result<String, String> {
+    let has_digit_first = |word: &str| word.starts_with(|c: char| c.is_ascii_digit());
+    match words {
+        ["@every", period @ ..] if !period.is_empty() => Err(use_every(&period.join(" "))),
+        [period] if has_digit_first(period) && period.ends_with(['s', 'm', 'h', 'd']) => {
+            Err(use_every(period))
+        }
+        [name, rest @ ..] if name.starts_with('@') => match (nickname(name)?, rest) {
+            (pattern, []) => Ok(pattern),
+            _ => Err(format!("text follows {name}; remove it")),
+        },
+        _ => fields(words).map_err(|reason| surplus(words).map_or(reason, str::to_owned)),
+    }
+}
+
+fn use_every(period: &str) -> String {
+    format!("it is a period; use `every = {period:?}` in place of `cron`")
+}
+
+fn nickname(name: &str) -> Result<String, String> {
+    match &*name.to_ascii_lowercase() {
+        "@midnight" => Ok("@daily".to_owned()),
+        "@hourly" | "@daily" | "@weekly" | "@monthly" | "@yearly" | "@annually" => {
+            Ok(name.to_owned())
+        }
+        "@reboot" => Err(
+            "@reboot has no due time; call a function without `cron` when the service starts"
+                .to_owned(),
+        ),
+        _ => Err(format!(
+            "{name} is unknown; write @hourly, @daily, @weekly, @monthly or @yearly"
+        )),
+    }
+}
+
+/// Explains an invalid expression whose first five fields are a whole schedule.
+fn surplus(words: &[&str]) -> Option<&'static str> {
+    let (schedule, rest) = words.split_at_checked(5)?;
+    fields(schedule).ok()?;
+    let is_text = |word: &str| {
+        let is_weekday = word
+            .get(..3)
+            .is_some_and(|name| FIELDS[5].value(&name.to_uppercase()).is_some());
+        word.starts_with(|c: char| "#/.~$".contains(c) || c.is_ascii_lowercase()) && !is_weekday
+    };
+    match rest {
+        // AWS has a year and no second.
+        [year] if schedule[4] == "?" || schedule[2] == "?" && *year == "*" => {
+            Some("it ends with a year, but with six fields the second is first; remove the year")
+        }
+        [next, ..] if is_text(next) => {
+            Some("text follows the five fields, such as a command or a comment; remove it")
+        }
+        _ => None,
+    }
+}
+
+fn fields(words: &[&str]) -> Result<String, String> {
+    let (words, has_year) = match words {
+        [fields @ .., "*"] if fields.len() == 6 => (fields, true),
+        [_, _, _, _, _, _, year] => {
+            return Err(format!(
+                "the year is {year:?}, but a schedule has no end; remove it, and let the job check the year"
+            ));
+        }
+        _ if matches!(words.len(), 5 | 6) => (words, false),
+        _ => {
+            return Err(format!(
+                "it needs 5 or 6 fields, not {}; {FORMAT}",
+                words.len()
+            ));
+        }
+    };
+    let translated = words
+        .iter()
+        .zip(FIELDS.len() - words.len()..)
+        .map(|(word, position)| {
+            let Field {
+                name, first, last, ..
+            } = FIELDS[position];
+            checked(word, position, has_year)
+                .map_err(|reason| format!("the {name} ({first} to {last}) is {word:?}: {reason}"))
+        });
+    Ok(translated.collect::<Result<Vec<_>, _>>()?.join(" "))
+}
+
+/// The errors of `croner` name no field, so each field is parsed alone.
+fn checked(word: &str, position: usize, has_year: bool) -> Result<String, String> {
+    let field = &FIELDS[position];
+    let short = field
+        .names
+        .split_whitespace()
+        .fold(word.to_uppercase(), |word, name| {
+            word.replace(name, &name[..3])
+        });
+    let items = short.split(',').map(|item| field.translate(item, has_year));
+    let translated = items.collect::<Result<Vec<_>, _>>()?.join(",");
+    let mut alone = ["*"; 6];
+    alone[position] = &translated;
+    parse(&alone.join(" "))?;
+    Ok(translated)
+}
+
+impl Field {
+    /// `item`: one entry of a list, in capitals.
+    fn translate(&self, item: &str, has_year: bool) -> Result<String, &'static str> {
+        let is_weekday = self.name == "weekday";
+        let is_day = self.name == "day";
+        let (range, step) = item
+            .split_once('/')
+            .map_or((item, None), |(range, step)| (range, Some(step)));
+        let has_number = |text: &str| {
+            text.split('#')
+                .next()
+                .is_some_and(|days| days.contains(|c: char| c.is_ascii_digit()))
+        };
+        if range == "H" || range.starts_with("H(") || range.contains('~') {
+            return Err("replicas would not agree on a random value; write a number");
+        } else if range == "?" && !is_day && !is_weekday {
+            return Err("only the day and the weekday can be `?`; write `*`");
+        } else if is_day && range.starts_with("L-") {
+            return Err(
+                "an offset from the last day is not supported; write the possible days, as in 25-28, and let the job check the date",
+            );
+        } else if is_weekday && range == "L" {
+            return Err(
+                "tools differ on its meaning; write SAT for each Saturday, or FRIL for the last Friday of a month",
+            );
+        } else if is_weekday && step.is_some() && !range.contains(['*', '?', '-']) {
+            return Err("tools differ on the end of the week; list the days, as in MON,WED,FRI");
+        } else if is_weekday && has_year && has_number(range) {
+            return Err(USE_NAMES);
+        }
+        let Some((from, to)) = range
+            .split_once('-')
+            .filter(|&(from, to)| self.wraps(from, to))
+        else {
+            return Ok(item.to_owned());
+        };
+        match step {
+            Some(_) => Err("tools differ on a step in a range that wraps around; list the values"),
+            None if is_weekday && has_number(range) => Err(USE_NAMES),
+            None if is_weekday => Ok(format!("{from}-SAT,SUN-{to}")),
+            None => Ok(format!("{from}-{},{}-{to}", self.last, self.first)),
+        }
+    }
+
+    /// Whether a range passes the last value, as `22-2` does. `croner` itself reads a range that ends with `SUN`.
+    fn wraps(&self, from: &str, to: &str) -> bool {
+        to != "SUN"
+            && matches!((self.value(from), self.value(to)), (Some(from), Some(to)) if from > to)
+    }
+
+    fn value(&self, text: &str) -> Option<usize> {
+        let position = self
+            .names
+            .split_whitespace()
+            .position(|name| name[..3] == *text);
+        position
+            .map(|position| self.first + position)
+            .or_else(|| text.parse().ok())
+    }
+}

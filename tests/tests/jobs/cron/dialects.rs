@@ -1,0 +1,103 @@
+//! Expressions of crontab, Quartz, Spring and robfig/cron.
+
+use super::*;
+
+fn due_times(text: &str) -> Vec<SystemTime> {
+    let cron: Cron = text.parse().unwrap_or_else(|error| panic!("{error}"));
+    let first = cron.next_after(time("01 00:00"));
+    let times = std::iter::successors(first, |time| cron.next_after(*time));
+    times.take(100).collect()
+}
+
+#[test]
+fn an_expression_with_one_meaning_is_accepted() {
+    for (foreign, plain) in [
+        ("0/15 * * * *", "0,15,30,45 * * * *"),
+        ("4/10 * * * *", "4,14,24,34,44,54 * * * *"),
+        ("/20 * * * *", "0,20,40 * * * *"),
+        ("0 0/5 * * * ?", "*/5 * * * *"),
+        ("0 0 12 1/1 * ? *", "0 12 * * *"),
+        ("0 0 0 2/10 FEB/6 ?", "0 0 2,12,22 2,8 *"),
+        ("0 15 10 ? * MON-FRI *", "15 10 * * 1-5"),
+        ("0 15 10 ? * FRI#3 *", "15 10 * * 5#3"),
+        ("0 15 10 ? * FRIL *", "15 10 * * 5L"),
+        ("0 15 10 LW * ? *", "15 10 LW * *"),
+        ("0 0 12,22-2 * * ?", "0 0,1,2,12,22,23 * * *"),
+        ("0 0 0 30-1 nov-feb ?", "0 0 1,30,31 1,2,11,12 *"),
+        ("0 0 0 ? * FRI-MON", "0 0 * * 0,1,5,6"),
+        ("0 0 0 ? * SAT-MON", "0 0 * * 0,1,6"),
+        ("0 0 * * SAT-SUN", "0 0 * * 0,6"),
+        ("0 0 * January,June Monday-Wednesday", "0 0 * 1,6 1-3"),
+        ("@midnight", "0 0 * * *"),
+        ("@annually", "0 0 1 1 *"),
+        ("CRON_TZ=Asia/Tokyo 0 12 * * *", "0 3 * * *"),
+        (" TZ=Asia/Tokyo\t@daily\n", "0 15 * * *"),
+        ("CRON_TZ=\"Asia/Tokyo\"\n0 12 * * *", "0 3 * * *"),
+        // Spring counts as crontab does, and earlier releases accept this.
+        ("0 0 12 ? * 2", "0 12 * * TUE"),
+    ] {
+        assert_eq!(due_times(foreign), due_times(plain), "{foreign}");
+    }
+}
+
+#[test]
+fn any_other_expression_gets_its_cause_and_a_fix() {
+    for (text, cause, fix) in [
+        ("@every 5m", "a period", "`every = \"5m\"`"),
+        ("5m", "a period", "`every = \"5m\"`"),
+        ("@reboot", "no due time", "when the service starts"),
+        ("@nightly", "unknown", "@daily"),
+        ("@daily /bin/backup", "text follows", "remove"),
+        ("CRON_TZ=Tokyo 0 12 * * *", "time zone \"Tokyo\"", "IANA"),
+        ("CRON_TZ=Asia/Tokyo", "not 0", "write minute"),
+        ("0 3 * *", "not 4", "write minute"),
+        ("0 3 * * * /bin/backup", "text follows", "remove"),
+        ("0 3 * * * root backup", "text follows", "remove"),
+        ("0 3 * * * # in the night", "text follows", "remove"),
+        ("0 0 3 * * ? 2030", "year", "remove"),
+        ("0 12 * * ? *", "year", "remove"),
+        ("0 12 ? * MON *", "year", "remove"),
+        ("? 3 * * *", "the minute", "write `*`"),
+        ("0 0 12 ? * 2-6 *", "Quartz", "names"),
+        ("0 0 12 ? * 6#3 *", "Quartz", "names"),
+        ("0 0 12 ? * 6-2", "Quartz", "names"),
+        ("0 0 * * 1/2", "differ", "MON,WED,FRI"),
+        ("0 0 0 ? * L", "differ", "FRIL"),
+        ("0 0 0 L-3 * ?", "not supported", "check the date"),
+        ("0 22-4/2 * * *", "the hour", "list the values"),
+        ("H/15 * * * *", "replicas", "a number"),
+        ("0~30 * * * *", "replicas", "a number"),
+        ("0 70-2 * * *", "the hour (0 to 23) is \"70-2\"", "write"),
+        ("0 0 0/5 * *", "the day (1 to 31)", "write"),
+    ] {
+        let error = text.parse::<Cron>().expect_err(text).to_string();
+        let (_, reason) = error.split_once("\": ").expect("it quotes the text");
+        assert!(reason.contains(cause) && reason.contains(fix), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_zone_of_an_expression_counts_and_no_other_one_replaces_it() {
+    const NOON: &str = "CRON_TZ=Asia/Tokyo 0 12 * * *";
+    set_clock(time("01 03:00"));
+    let locks = pod();
+    assert_eq!(due(&locks, NOON).await, Some(time("01 03:00")));
+    let in_zone = |zone| {
+        let job = locks.lock(zone).ttl(TTL).cron(NOON).zone(zone);
+        job.run(|lease| async move { Ok::<_, ()>(lease.due()) })
+    };
+    let due = in_zone("Asia/Tokyo").await.expect("the same zone");
+    assert_eq!(due, Ok(Some(time("01 03:00"))));
+    let error = in_zone("UTC").await.expect_err("two zones");
+    assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+    assert!(error.to_string().contains("remove one"), "{error}");
+}
+
+#[test]
+fn the_attribute_reads_an_expression_as_the_runtime_does() {
+    assert!(
+        include_str!("../../../../lock-runtime/src/cron/syntax.rs")
+            == include_str!("../../../../lock-macros/src/args/cron/syntax.rs"),
+        "copy lock-runtime/src/cron/syntax.rs to lock-macros/src/args/cron/"
+    );
+}
