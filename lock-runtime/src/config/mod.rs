@@ -1,6 +1,8 @@
 //! The configuration of a manager. It is checked when the manager is built.
 
+mod characters;
 mod env;
+mod json_list;
 mod node_spec;
 mod node_url;
 mod saved;

@@ -1,13 +1,19 @@
 //! Finds what env files, editors and templates leave in a value.
 
+use super::characters::{is_invisible, is_quote};
+
 /// The opening and the closing character.
-const QUOTES: [(char, char); 6] = [
+const QUOTES: [(char, char); 10] = [
     ('"', '"'),
     ('\'', '\''),
     ('`', '`'),
     ('“', '”'),
     ('‘', '’'),
     ('„', '“'),
+    ('«', '»'),
+    ('»', '«'),
+    ('‹', '›'),
+    ('「', '」'),
 ];
 
 pub(super) const COMMENT: &str = "it contains a comment, which needs a line of its own";
@@ -17,7 +23,8 @@ pub(super) const TEMPLATE: &str = "it contains a variable or a placeholder that 
 /// Removes spaces, line ends, a byte order mark and pairs of quotes around a value.
 pub(super) fn unwrapped(mut value: &str) -> &str {
     loop {
-        value = value.trim_matches(|c: char| c.is_whitespace() || is_invisible(c));
+        // U+FE0F can belong to an emoji at the end of a password.
+        value = value.trim_matches(|c: char| c == ' ' || is_invisible(c) && c != '\u{fe0f}');
         let inside = QUOTES.iter().find_map(|&(open, close)| {
             let inside = value.strip_prefix(open)?.strip_suffix(close)?;
             // The outer quotes of `"a","b"` are not a pair.
@@ -32,7 +39,6 @@ pub(super) fn unwrapped(mut value: &str) -> &str {
 
 /// Why a value is probably not what its author meant. The reason does not quote the value.
 pub(super) fn leftover(value: &str) -> Option<&'static str> {
-    let is_quote = |c| QUOTES.iter().any(|&(open, close)| c == open || c == close);
     Some(if value.contains(['\n', '\r']) {
         "it contains a line break"
     } else if value.contains('\u{fffd}') || value.starts_with("ï»¿") {
@@ -63,12 +69,6 @@ pub(super) fn leftover(value: &str) -> Option<&'static str> {
     } else {
         return None;
     })
-}
-
-/// Includes all kinds of spaces, except the usual one.
-fn is_invisible(c: char) -> bool {
-    (c.is_whitespace() && c != ' ')
-        || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 fn has_comment(value: &str) -> bool {

@@ -16,6 +16,9 @@ const WRAPPINGS: &[(&str, &str)] = &[
     ("\"", "\""),
     ("'", "'"),
     ("“", "”"),
+    ("«", "»"),
+    ("「", "」"),
+    ("", "\u{3164}"),
     ("'\"", "\"'"),
     ("", "\n"),
     ("", "\r"),
@@ -95,6 +98,34 @@ fn a_prefix_with_a_leftover_is_refused_unless_the_program_sets_it() {
 }
 
 #[test]
+fn every_quotation_mark_and_invisible_character_of_unicode_is_refused() {
+    use regex_syntax::hir::{Class, HirKind};
+
+    for (class, cause) in [
+        (r"[\p{Quotation_Mark}\p{Pi}\p{Pf}]", "quotes"),
+        (
+            r"[\p{Default_Ignorable_Code_Point}\p{Cf}\p{Cc}\p{Z}--\p{Prepended_Concatenation_Mark}--[ \r\n]]",
+            "invisible",
+        ),
+    ] {
+        let class = regex_syntax::parse(class).expect("a class").into_kind();
+        let HirKind::Class(Class::Unicode(class)) = class else {
+            panic!("{class:?}");
+        };
+        for c in class.iter().flat_map(|range| range.start()..=range.end()) {
+            for prefix in [
+                format!("{c}shop:"),
+                format!("shop:{c}"),
+                format!("a{c}b{c}:"),
+            ] {
+                let message = error("LOCK_PREFIX", &prefix);
+                assert!(message.contains(cause), "{message}");
+            }
+        }
+    }
+}
+
+#[test]
 fn unusual_prefixes_are_accepted() {
     for prefix in [
         "",
@@ -106,6 +137,14 @@ fn unusual_prefixes_are_accepted() {
         "env=prod/",
         "a$",
         "магазин:",
+        "商店：",
+        "दुकान:",
+        "ร้านค้า:",
+        "متجر:",
+        "상점:",
+        "cafe\u{301}:",
+        "hawaiʻi:",
+        "l’atelier:",
         ":1:",
         "100%:",
     ] {
