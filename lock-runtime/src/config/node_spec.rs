@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::json_list;
 use super::node_url::{NodeUrl, read_with, without_login};
 use super::saved::unwrapped;
 use super::tls::Connectors;
@@ -138,7 +139,11 @@ impl NodeSpec {
         let in_brackets = list
             .strip_prefix('[')
             .and_then(|list| list.strip_suffix(']'));
-        let pieces = in_brackets.unwrap_or(list).split(',').map(unwrapped);
+        let pieces = json_list::read(list).unwrap_or_else(|| {
+            let pieces = in_brackets.unwrap_or(list).split(',');
+            pieces.map(str::to_owned).collect()
+        });
+        let pieces = pieces.iter().map(|piece| unwrapped(piece));
         for piece in pieces.filter(|piece| !piece.is_empty()) {
             let has_hosts = |url: &String| {
                 let (scheme, _) = url.split_once("://").unwrap_or_default();
@@ -162,8 +167,9 @@ impl NodeSpec {
         let is_node = |piece: &&str| piece.contains("://") || piece.contains(MEMORY);
         match &self.what {
             What::Url(text)
-                if text.split(',').filter(is_node).count() > 1
-                    && read_with(text, self.credentials.clone()).is_err() =>
+                if json_list::read(text).is_some()
+                    || text.split(',').filter(is_node).count() > 1
+                        && read_with(text, self.credentials.clone()).is_err() =>
             {
                 let with_settings = |Self { what, .. }| Self {
                     what,

@@ -41,6 +41,32 @@ proptest! {
     }
 
     #[test]
+    fn a_json_list_gives_back_its_urls(password in "[a-z,&<>\"\\\\é😀]{1,12}", count in 1..4_usize, escapes_all: bool) {
+        let url = format!("redis+sentinel://:{password}@a:1,b:2/group?replicas=1&sentinel_password=❤️");
+        let escape = |c: char| match c {
+            '"' | '\\' | '/' if !escapes_all => format!("\\{c}"),
+            _ if c == '&' || escapes_all => {
+                c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat()
+            }
+            _ => c.to_string(),
+        };
+        let string = format!("\"{}\"", url.chars().map(escape).collect::<String>());
+        let list = format!("[\n  {}\n]\n", vec![string; count].join(" , "));
+        for nodes in [NodeSpec::list(&list), NodeSpec::from(&list).split()] {
+            prop_assert_eq!(nodes.len(), count);
+            prop_assert!(nodes.iter().all(|node| matches!(&node.what, What::Url(read) if *read == url)));
+        }
+    }
+
+    #[test]
+    fn a_backslash_that_is_no_escape_of_a_url_is_kept(password in "a\\\\[a-z]") {
+        let url = format!("redis://:{password}@host");
+        let nodes = NodeSpec::list(&format!("[\"{url}\"]"));
+        let is_kept = matches!(&*nodes, [NodeSpec { what: What::Url(read), .. }] if *read == url);
+        prop_assert!(is_kept);
+    }
+
+    #[test]
     fn each_form_of_a_list_gives_the_same_nodes(
         count in 2..8_usize,
         quote in select(&["", "\"", "'"]),
