@@ -66,6 +66,8 @@ pub enum DownCause {
     NoCredentials,
     /// The server has reached `maxclients`.
     TooManyClients,
+    /// A proxy closes the connection at a command that it does not know, as twemproxy does.
+    UnsupportedProxy,
 }
 
 impl DownCause {

@@ -61,6 +61,9 @@ pub(super) fn fix(cause: DownCause) -> &'static str {
         DownCause::PortIsTls => {
             "use rediss:// in its URL, with the feature tls, or its port without TLS. If its port has no TLS, check the server behind the proxy"
         }
+        DownCause::UnsupportedProxy => {
+            "name the servers behind the proxy in its place, in all services. Or use a proxy that passes on all commands"
+        }
         DownCause::PortIsPlain => {
             "if its port has TLS, check maxclients, the server and its proxy. Otherwise, use its port for TLS (tls-port), or redis:// in its URL"
         }

@@ -1,5 +1,7 @@
 //! Opens a connection: logs in, and asks the server what it is before any lock depends on it.
 
+mod proxy;
+
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -14,6 +16,7 @@ use super::config::ServerConfig;
 use super::connection::{
     Address, Connection, Driver, Evidence, Lookup, Transport, explain, text, without_password,
 };
+use super::credentials::with_hint;
 use super::info::{Identity, SECTIONS, check_role, info_field, missing_for_restarts};
 use super::replicas::Replicas;
 use super::restart_guard::{FirstSeen, RestartGuard, Stored};
@@ -81,9 +84,22 @@ async fn open_once(
     let limit = config.connect_timeout();
     let transport =
         Transport::connect(address, config.tls.as_ref(), &mut history.lookup, limit).await?;
+    let evidence = transport.evidence();
     let opened = timeout(limit, greet(transport, config, login, history, watches)).await;
     let late = || DownCause::Silent.because(format!("no answer to the handshake in {limit:.0?}"));
-    opened.unwrap_or_else(|_| Err(late()))
+    let error = match opened.map_err(|_| late())? {
+        Ok(opened) => return Ok(opened),
+        Err(error) => error,
+    };
+    let is_unexplained = evidence.first_byte.get().is_none() && evidence.tls_error.get().is_none();
+    Err(match error.cause {
+        DownCause::Login => error.cause.because(with_hint(error.reason, login)),
+        DownCause::PortIsTls | DownCause::ClientCertificate if is_unexplained => {
+            let proxy = proxy::recognize(config, address, &mut history.lookup).await;
+            proxy.unwrap_or(error)
+        }
+        _ => error,
+    })
 }
 
 async fn greet(

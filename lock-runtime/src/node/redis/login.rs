@@ -7,7 +7,7 @@ use redis::Value;
 use tokio::time::timeout;
 
 use super::connection::{text, without_password};
-use super::credentials::Feed;
+use super::credentials::{Feed, with_hint};
 use super::server::Server;
 use crate::telemetry::{RecentReasons, report};
 use crate::time::Backoff;
@@ -62,10 +62,11 @@ impl Server {
             .await
             .and_then(Value::extract_error)
         {
-            return Err(without_password(
-                without_password(text(&error), &login),
-                &self.login(),
-            ));
+            let reason = without_password(without_password(text(&error), &login), &self.login());
+            return Err(match error.code() {
+                Some("WRONGPASS") => with_hint(reason, &login),
+                _ => reason,
+            });
         }
         *self.login() = login;
         Ok(())

@@ -5,7 +5,7 @@ use lock_runtime::Tls;
 use lock_tests::certificates::{ClientFiles, Validity};
 use lock_tests::version::is_before_7;
 use lock_tests::{Authority, Cluster, SentinelDeployment};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 /// Short, because some of these tests wait until a node times out.
@@ -147,6 +147,30 @@ async fn servers_of_another_kind_are_reported() {
         "another program",
     )
     .await;
+}
+
+/// twemproxy 0.5.0 answers `PING` itself. At `HELLO`, it closes the connection, and drops the answers before it.
+#[tokio::test]
+async fn twemproxy_is_named() {
+    const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+    for answer in ["+PONG\r\n", "-NOAUTH Authentication required\r\n"] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound");
+        tokio::spawn(async move {
+            while let Ok((mut connection, _)) = listener.accept().await {
+                let mut request = [0; PING.len()];
+                while connection.read_exact(&mut request).await.is_ok() && request == PING {
+                    connection.write_all(answer.as_bytes()).await.ok();
+                }
+            }
+        });
+        let url = format!("redis://{address}");
+        let said = wait_for_cause(url, DownCause::UnsupportedProxy, "behind the proxy").await;
+        assert!(
+            said.contains("twemproxy") && !said.contains("TLS"),
+            "{said}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -228,3 +228,33 @@ fn a_wrong_source_of_the_password_stops_the_start() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn a_refused_password_with_quotes_or_spaces_gets_a_hint() {
+    logs::capture();
+    let server = RedisServer::options().password("hunter2").start();
+    let with = |file: &NamedTempFile| {
+        manager(NodeSpec::from(format!("redis://{}", server.name())).password_file(file.path()))
+    };
+    for (content, hint) in [
+        ("\"hunter2\"\n", "has quotes around it"),
+        ("'hunter2'", "has quotes around it"),
+        ("hunter2 \n", "begins or ends with a space"),
+        ("\thunter2", "begins or ends with a space"),
+    ] {
+        let file = file_with(content.as_bytes());
+        assert_refused(&with(&file), hint).await;
+    }
+    assert!(!logs::captured().contains("hunter2"));
+
+    let file = file_with(b"hunter2");
+    let locks = with(&file);
+    lock_tests::ready(&locks).await;
+    std::fs::write(&file, "\"hunter2\"").unwrap();
+    eventually(DEADLINE, "a new password gets the hint too", || {
+        logs::captured().lines().any(|line| {
+            line.contains("refuses the new credentials") && line.contains("has quotes around it")
+        })
+    })
+    .await;
+}

@@ -4,6 +4,7 @@ mod feed;
 mod source;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use redis::RedisConnectionInfo;
@@ -55,6 +56,21 @@ impl Credentials {
             None => login,
         }
     }
+}
+
+/// Adds a probable cause to a refused login. A password is never cleaned, because it can be any text.
+pub(super) fn with_hint(reason: Arc<str>, login: &RedisConnectionInfo) -> Arc<str> {
+    const QUOTES: [char; 6] = ['"', '\'', '“', '”', '‘', '’'];
+    let password = login.password().unwrap_or_default();
+    let trimmed = password.trim();
+    let cause = if trimmed.starts_with(QUOTES) && trimmed.ends_with(QUOTES) {
+        "has quotes around it, and they are sent too; remove them"
+    } else if trimmed != password {
+        "begins or ends with a space, which is sent too; remove it"
+    } else {
+        return reason;
+    };
+    format!("{reason} (the password {cause})").into()
 }
 
 /// Never shows the password.
