@@ -14,8 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lexopt::{Arg::Long, ValueExt};
 use lock_runtime::{Cron, LockError, LockManager, distributed_lock, install};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{signal, task::JoinSet, time::sleep};
 
 const HELP: &str = "\
 Runs a job each second, or on a schedule, on one of several replicas.
@@ -179,7 +178,10 @@ async fn add_counts(
 
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     // Kubernetes sends SIGTERM before it stops a pod.
-    let mut stop = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut stop = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut stop = signal::windows::ctrl_break()?;
     if let Some(address) = options.metrics {
         #[cfg(feature = "metrics")]
         serve_metrics(address).await?;
@@ -214,7 +216,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         ended = add_counts(&mut replicas, &mut total) => Some(ended),
         ended = count_successes(&locks, &options) => Some(ended),
         _ = stop.recv() => None,
-        _ = tokio::signal::ctrl_c() => None,
+        _ = signal::ctrl_c() => None,
     };
     // A running job has this time to finish.
     if locks.shutdown(Duration::from_secs(25)).await.stopped > 0 {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 
 use crate::shop::{Shop, ShopError};
 
@@ -40,9 +40,12 @@ pub(crate) enum PayError {
     Shop(#[from] ShopError),
 }
 
-/// Ends after `SIGTERM`, when all running payments have ended. Kubernetes waits for 30 seconds.
+/// Ends after `SIGTERM` (Ctrl-C on Windows), when all running payments have ended. Kubernetes waits for 30 seconds.
 pub(crate) fn drained(locks: LockManager) -> std::io::Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_c()?;
     Ok(async move {
         terminate.recv().await;
         let stopped = locks.shutdown(Duration::from_secs(25)).await.stopped;
