@@ -1,4 +1,5 @@
 # The programs of the services: payments and cron, and for operators lockctl, check and lock.
+# Build it in the root of a clone of the whole repository:
 #
 #     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.1.0 .
 #

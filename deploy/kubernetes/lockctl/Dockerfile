@@ -1,4 +1,5 @@
-# A static lockctl, which an init container can copy into a container of any image. Build it in the repository's root:
+# A static lockctl, which an init container can copy into a container of any image.
+# Build it in the root of a clone of the whole repository:
 #
 #     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.1.0 .
 FROM rust:1.95.0-bookworm AS build

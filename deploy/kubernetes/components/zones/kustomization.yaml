@@ -1,4 +1,4 @@
-# Requires three zones for the lock nodes.
+# Permits at most two lock nodes in a zone.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 

@@ -6,11 +6,13 @@ spec:
   template:
     spec:
       topologySpreadConstraints:
-        # Insists, as three of five nodes in one zone are an outage when it goes. Needs three zones, and their names on the machines.
+        # At most two nodes in a zone, so five nodes need three zones. For three nodes, set maxSkew to 1.
         - topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: DoNotSchedule
-          maxSkew: 1
-          minDomains: 3
+          maxSkew: 2
+          # With fewer zones than this, the scheduler counts from 0, and not from the emptiest zone. Otherwise, a zone that
+          # is down would keep pods pending in the other zones.
+          minDomains: 1000
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: lock-redis

@@ -49,5 +49,5 @@ cat >"$files/users.acl" <<ACL
 user default off
 user shop on $passwords $rules ${EXTRA_RULES:-}
 user operator $operator $rules +scan +config|get ${EXTRA_RULES:-}
-user probe on $probe resetchannels -@all +ping +info +scan +slowlog|get +client|list +config|get +acl|log
+user probe on $probe resetchannels -@all +ping +info +scan +slowlog|get +slowlog|len +latency|latest +latency|histogram +client|list +config|get +acl|log
 ACL

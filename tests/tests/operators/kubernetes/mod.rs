@@ -7,6 +7,7 @@
 //! - [`service`]: the example services, from the first request to the shutdown
 //! - [`components`]: an overlay of a user, and the upgrade of an installation
 //! - [`lockctl`]: the commands of the runbook, and the `CronJob`
+//! - [`procedures`]: the commands that build the images, and that stop and restart the services
 //! - [`compose`]: the nodes of `compose.yaml`
 
 mod components;
@@ -14,6 +15,7 @@ mod compose;
 mod lockctl;
 mod node;
 mod pod;
+mod procedures;
 mod render;
 mod rules;
 mod service;

@@ -2,6 +2,7 @@
 
 use crate::operators::kubernetes::pod::{Pod, ProbeResult, Secrets};
 use crate::operators::kubernetes::render::Rendered;
+use crate::operators::run_with_input;
 
 use lock_runtime::{LockManager, LockManagerBuilder, Severity};
 use lock_tests::http::ask;
@@ -405,7 +406,7 @@ fn a_client_that_sends_a_huge_request_is_disconnected() {
     assert_eq!(node.command(&["PING"]), Ok("PONG".to_owned()));
 }
 
-/// The alerts need these metrics. The user of the exporter has no permission for some others.
+/// The alerts need these metrics. A refused command of the exporter would hide those of the services in the ACL log.
 #[tokio::test]
 async fn the_exporter_reports_the_memory_of_a_node() {
     let node = Node::start("nodes");
@@ -422,6 +423,14 @@ async fn the_exporter_reports_the_memory_of_a_node() {
         assert!(metrics.contains(line), "{line}: {metrics}");
     }
     assert!(metrics.contains("\nredis_memory_used_bytes "), "{metrics}");
+    let cli = |command: &str| {
+        let line = format!("sh /etc/lock-redis/probe.sh cli {command}");
+        let words = line.split(' ').collect();
+        run_with_input(&mut node.pod.command("redis", &words), "")
+    };
+    // Newer exporters than the one of the tests send this too.
+    cli("latency histogram");
+    assert_eq!(cli("acl log").trim(), "");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ pub(crate) struct Query {
     pub(crate) title: String,
     /// The query as Grafana sends it to Prometheus.
     pub(crate) expression: String,
-    /// Whether the query asks for a single point in time.
+    /// Whether the query must have data now. A rate only has data while calls are made.
     pub(crate) instant: bool,
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn queries(dashboard: &Value) -> Vec<Query> {
         targets.into_iter().map(move |target| Query {
             title: title.clone(),
             expression: replace_variables(text(&target["expr"])),
-            instant: target["instant"] == true,
+            instant: target["instant"] == true && !text(&target["expr"]).contains("rate("),
         })
     };
     panels(dashboard).flat_map(queries).collect()
@@ -142,6 +142,25 @@ fn each_panel_has_a_description_and_uses_the_selected_prometheus() {
     // Links to the dashboard contain this id. They work in every Grafana.
     assert_eq!(dashboard["uid"], "lock-runtime");
     assert!(dashboard["id"].is_null());
+}
+
+/// With a range, a tile would keep its last value after the metrics have stopped.
+#[test]
+fn tiles_show_the_present_or_no_value() {
+    let dashboard = dashboard();
+    let tiles = panels(&dashboard).filter(|panel| panel["type"] == "stat");
+    let tiles: Vec<_> = tiles.collect();
+    assert!(!tiles.is_empty());
+    for tile in tiles {
+        let title = text(&tile["title"]);
+        let has_text = tile["fieldConfig"]["defaults"]["noValue"].is_string();
+        assert!(has_text, "{title}");
+        for target in list(&tile["targets"]) {
+            let is_instant = target["instant"] == true && target["range"] == false;
+            assert!(is_instant, "{title}");
+            assert!(!text(&target["expr"]).ends_with("or vector(0)"), "{title}");
+        }
+    }
 }
 
 #[test]

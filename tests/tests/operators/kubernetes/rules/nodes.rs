@@ -14,6 +14,11 @@ const LOADING: u64 = 30;
 /// The megabytes for the program, fragmentation and the buffers of the clients.
 const OVERHEAD: u64 = 64;
 
+/// So many of five nodes may fail.
+const MAY_FAIL: u64 = 2;
+
+const MORE_THAN_ALL_ZONES: u64 = 1000;
+
 pub(super) fn names_resolve(rendered: &Rendered) -> Vec<String> {
     let Some(service) = rendered.find("Service", "lock-redis") else {
         return vec!["no Service lock-redis".to_owned()];
@@ -90,15 +95,24 @@ pub(super) fn machines_are_different(rendered: &Rendered) -> Vec<String> {
         violations.push("two nodes may run on one machine".to_owned());
     }
     let spread = list(&pod["topologySpreadConstraints"]);
-    let zones = |it: &&Value| term(it, "topology.kubernetes.io/zone") && it["maxSkew"] == 1;
+    let zones = |it: &&Value| term(it, "topology.kubernetes.io/zone");
     let Some(zones) = spread.iter().find(zones) else {
         violations.push("the nodes are not spread over zones".to_owned());
         return violations;
     };
     let is_production = set["metadata"]["namespace"] == "shop";
-    if is_production && (zones["whenUnsatisfiable"] != "DoNotSchedule" || zones["minDomains"] != 3)
-    {
+    if !is_production {
+        return violations;
+    }
+    if zones["whenUnsatisfiable"] != "DoNotSchedule" {
         violations.push("production does not require three zones".to_owned());
+    }
+    // With fewer zones than `minDomains`, `maxSkew` is the limit for each zone. Otherwise, it counts from the emptiest zone.
+    if number(&zones["minDomains"]) < MORE_THAN_ALL_ZONES {
+        violations.push("a zone that is down can keep a pod pending in another zone".to_owned());
+    }
+    if number(&zones["maxSkew"]) != MAY_FAIL {
+        violations.push(format!("at most {} nodes in a zone", zones["maxSkew"]));
     }
     violations
 }
@@ -198,7 +212,7 @@ pub(super) fn user_is_the_documented_one(rendered: &Rendered) -> Vec<String> {
         "user default off",
         "user shop on $passwords $rules ${EXTRA_RULES:-}",
         "user operator $operator $rules +scan +config|get ${EXTRA_RULES:-}",
-        "user probe on $probe resetchannels -@all +ping +info +scan +slowlog|get +client|list +config|get +acl|log",
+        "user probe on $probe resetchannels -@all +ping +info +scan +slowlog|get +slowlog|len +latency|latest +latency|histogram +client|list +config|get +acl|log",
     ];
     if script.contains(&rules) && users == expected {
         Vec::new()
