@@ -2,3 +2,16 @@
 
 mod stored;
 mod together;
+
+use lock_runtime::{LockError, LockManager};
+use std::time::Duration;
+
+/// The same call as in `program.rs`, with the key `pay`.
+async fn pay(locks: &LockManager, cents: u64, receipt: &'static str) -> Result<String, LockError> {
+    let minute = Duration::from_secs(60);
+    let request = serde_json::json!({"currency": "EUR", "cents": cents});
+    let lock = locks.lock("pay").ttl(minute).wait(minute);
+    let lock = lock.remember(60 * minute).request(&request);
+    let paid = lock.run(move |_| async move { Ok::<_, LockError>(receipt.to_owned()) });
+    Ok(paid.await??.value)
+}

@@ -1,5 +1,8 @@
-//! This version reads what 8cbbeeb stored. The values were copied from its servers, so never update them.
+//! This version reads what all releases stored. The values were copied from their servers, so never update them.
+//!
+//! Locks, fencing tokens and markers exist since db00b39, records since 8cbbeeb, and results since ae43821.
 
+use super::pay;
 use lock_runtime::{LockError, LockManager, LockStatus};
 use lock_tests::{Fleet, ready};
 use std::time::{Duration, SystemTime};
@@ -14,7 +17,12 @@ const EVERY_RECORD: &str = "0000000000000000000000000000000000000000000017981592
                             05f5df28c5a126559f7195b02e5a1d9b pod-a";
 const CLEARED_RECORD: &str =
     "000017981591445697210000000000000000000000001798159144569721 691200000 691200000 0 ";
+const RESULT: &str = "1 00001798239414272268 v c7d394834e6753277274f4123037eec361c0f83002097e815df8dec06e62f2fe \"first\"";
+const RESULT_WITHOUT_VALUE: &str = "1 00001798239414398561 n c7d394834e6753277274f4123037eec361c0f83002097e815df8dec06e62f2fe \
+                                    it has 100002 bytes, and max_result_size is 65536";
+const CLEARED_RESULT: &str = "1 00001798239414333541 c - ";
 
+const RESULT_KEY: &str = "{pay}:lock-result";
 const RECORD_KEY: &str = "{job}:lock-record";
 const DAY_MS: u64 = 86_400_000;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -68,6 +76,41 @@ async fn a_lock_is_busy_and_names_its_holder() {
             }
             other => panic!("{other:?}"),
         }
+    }
+}
+
+/// Before ae43821, a lock had no label by default.
+#[tokio::test]
+async fn a_lock_without_a_label_is_held() {
+    let (token, _) = LOCK.split_once(' ').expect("the lock has a label");
+    let (_fleet, locks) = start_with("job", token, DAY_MS).await;
+    match locks.inspect("job").await.expect("a valid key").status() {
+        LockStatus::Held { owner, .. } => assert_eq!(owner.label(), None),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_result_is_returned_only_for_its_request() {
+    let (_fleet, locks) = start_with(RESULT_KEY, RESULT, DAY_MS).await;
+    assert_eq!(pay(&locks, 500, "again").await.expect("a result"), "first");
+    let error = pay(&locks, 900, "again").await.expect_err("a conflict");
+    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_result_without_a_value_prevents_a_second_run() {
+    let (_fleet, locks) = start_with(RESULT_KEY, RESULT_WITHOUT_VALUE, DAY_MS).await;
+    let error = pay(&locks, 500, "again").await.expect_err("no value");
+    assert!(matches!(error, LockError::Unreadable { .. }), "{error}");
+    assert!(error.to_string().contains("100002 bytes"), "{error}");
+}
+
+#[tokio::test]
+async fn a_cleared_result_is_replaced_once() {
+    let (_fleet, locks) = start_with(RESULT_KEY, CLEARED_RESULT, DAY_MS).await;
+    for receipt in ["second", "again"] {
+        assert_eq!(pay(&locks, 900, receipt).await.expect("a result"), "second");
     }
 }
 

@@ -1,8 +1,10 @@
 //! Processes of the last release and of this version use the same servers, as in a rollout.
 
+use super::pay;
+use lock_runtime::LockError;
 use lock_tests::processes::Peer;
 use lock_tests::replicas::Replicas;
-use lock_tests::{DEADLINE, Fleet, Recorder, eventually};
+use lock_tests::{DEADLINE, Fleet, Recorder, eventually, eventually_async};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -73,6 +75,40 @@ async fn each_version_skips_the_ticks_that_the_other_has_run() {
         }
     }
     replicas.journal().assert_documented(None);
+}
+
+#[tokio::test]
+async fn each_version_returns_and_clears_the_results_of_the_other() {
+    let fleet = Fleet::start(3);
+    let locks = fleet.patient_manager().await;
+    let old = async |arguments: &[&str]| {
+        let mut command = Command::new(released("results"));
+        command.args(arguments).env_clear();
+        command.env("LOCK_NODES", fleet.lock_nodes());
+        command.env("LOCK_NODE_TIMEOUT_MS", "5000");
+        let (status, lines) = Peer::start(command).finish().await;
+        assert!(status.success(), "{arguments:?}: {status} {lines:?}");
+        lines.concat()
+    };
+    let new = async |cents, receipt| pay(&locks, cents, receipt).await;
+
+    assert_eq!(old(&["pay", "pay", "500", "first"]).await, "first");
+    assert_eq!(new(500, "again").await.expect("a result"), "first");
+    let conflict = new(900, "again").await;
+    assert!(matches!(conflict, Err(LockError::Conflict { .. })));
+
+    old(&["clear", "pay"]).await;
+    assert_eq!(new(900, "second").await.expect("it runs"), "second");
+    assert_eq!(old(&["pay", "pay", "900", "again"]).await, "second");
+    assert_eq!(old(&["pay", "pay", "500", "again"]).await, "conflict");
+
+    // The release of the last call may still be on its way to a node.
+    eventually_async(DEADLINE, "the result is cleared", || async {
+        locks.clear_result("pay").await
+    })
+    .await;
+    assert_eq!(old(&["pay", "pay", "500", "third"]).await, "third");
+    assert_eq!(new(500, "again").await.expect("a result"), "third");
 }
 
 mod heavy {
