@@ -108,7 +108,7 @@ pub enum LockStatus {
     /// No owner has it on a majority, but it cannot be acquired. A process died while it asked for the lock, or several
     /// ask for it right now.
     Split,
-    /// Too few nodes answered.
+    /// Too few nodes answered. A node that restarted recently does not count, because it may have lost the lock.
     Unknown,
 }
 
@@ -179,10 +179,12 @@ impl Inspection {
         }
         let free =
             count(|node| node.holder.is_none() && node.abstains.is_none() && node.error.is_none());
-        let unanswered = count(|node| node.error.is_some());
+        // A node without a vote has restarted, and may have lost the key of a holder.
+        let uncertain =
+            count(|node| node.error.is_some() || node.abstains.is_some() && node.holder.is_none());
         if free >= self.needed {
             LockStatus::Free
-        } else if free.max(strongest.len()) + unanswered >= self.needed {
+        } else if free.max(strongest.len()) + uncertain >= self.needed {
             LockStatus::Unknown
         } else {
             LockStatus::Split
@@ -263,7 +265,7 @@ impl fmt::Display for LockStatus {
             }
             Self::Free => f.write_str("free"),
             Self::Split => f.write_str("not held, but too few nodes would grant it"),
-            Self::Unknown => f.write_str("unknown: too few nodes answered"),
+            Self::Unknown => f.write_str("unknown: too few nodes answered and have a vote"),
         }
     }
 }

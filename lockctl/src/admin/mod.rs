@@ -137,7 +137,7 @@ async fn apply(
         } else if lock.status() == LockStatus::Unknown {
             Err(Exit::new(
                 OUTAGE,
-                "nothing was done: too few nodes answered",
+                "nothing was done: too few nodes answered and have a vote",
             ))
         } else {
             Err(nothing_done(&format!("{key} has no {what}")))

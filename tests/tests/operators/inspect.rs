@@ -208,6 +208,31 @@ async fn nodes_that_disagree_or_fail_make_the_status_split_or_unknown() {
     .await;
 }
 
+/// The nodes may have lost the key of a holder, so the lock is not free either.
+#[tokio::test]
+async fn a_lock_is_unknown_and_not_split_while_restarted_nodes_have_no_vote() {
+    let fleet = Fleet::start(3);
+    fleet.bootstrap().await;
+    let locks = fleet.patient_manager().await;
+    for server in &fleet.servers()[..2] {
+        server.restart(Disk::Lose).await;
+    }
+    fleet.servers()[2].command::<()>(&["SET", "on one node", "a", "PX", "600000"]);
+    for key in ["on no node", "on one node"] {
+        let restarted = eventually_async(DEADLINE, "the nodes are connected again", || async {
+            let inspection = inspect(&locks, key).await;
+            let nodes = &inspection.nodes;
+            let abstain = nodes[..2].iter().all(|node| node.abstains.is_some());
+            if abstain && nodes[2].error.is_none() {
+                Ok(inspection)
+            } else {
+                Err(inspection)
+            }
+        });
+        assert_eq!(restarted.await.status(), LockStatus::Unknown, "{key}");
+    }
+}
+
 #[tokio::test]
 async fn the_vote_of_a_restarted_node_does_not_count() {
     let fleet = Fleet::start(3);
