@@ -4,6 +4,7 @@ use std::env;
 use std::process::Command;
 
 use lock_runtime::Lease;
+use percent_encoding::percent_decode_str;
 
 pub(super) fn describe_lease(command: &mut Command, lease: &Lease) {
     command.env("LOCK_KEY", lease.key());
@@ -19,15 +20,9 @@ pub(super) fn describe_lease(command: &mut Command, lease: &Lease) {
 
 /// Removes `LOCK_NODES`, and the variables from which a manifest has filled in its passwords.
 pub(super) fn hide_passwords(command: &mut Command) {
-    let nodes = env::var("LOCK_NODES").unwrap_or_default();
-    let is_password = |value: &str| {
-        let mut options = nodes
-            .split(['?', '&', ','])
-            .filter_map(|option| option.split_once('='));
-        nodes.contains(&format!(":{value}@"))
-            || options
-                .any(|(name, given)| matches!(name, "pass" | "sentinel_password") && given == value)
-    };
+    let urls = urls(env::var("LOCK_NODES").unwrap_or_default());
+    // A value that comes from a file may end with a line break.
+    let is_password = |value: &str| has_password(&urls, value.trim_end_matches(['\r', '\n']));
     command.env_remove("LOCK_NODES").env_remove("LOCK_PASSWORD");
     for (name, value) in env::vars_os() {
         // The database of the command may have the same password.
@@ -38,4 +33,33 @@ pub(super) fn hide_passwords(command: &mut Command) {
             command.env_remove(name);
         }
     }
+}
+
+/// The URLs of a JSON list without its escapes, or else the list as it is written.
+fn urls(nodes: String) -> String {
+    // Quotes may surround a JSON list.
+    let list = nodes.trim().trim_matches(['"', '\'']);
+    serde_json::from_str::<Vec<String>>(list).map_or(nodes, |urls| urls.join(","))
+}
+
+/// A variable can have the password with or without its percent escapes.
+fn has_password(urls: &str, password: &str) -> bool {
+    let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let login = format!(":{password}@");
+    let mut options = urls.split(['?', '&', ',']).filter_map(|option| {
+        let (name, given) = option.split_once('=')?;
+        matches!(name, "pass" | "sentinel_password").then_some(given)
+    });
+    let is_given = |given: &str| {
+        // In the options of a Unix socket, a plus is a space.
+        given == password
+            || [given, &given.replace('+', " ")]
+                .iter()
+                .any(|it| decoded(it) == password)
+    };
+    urls.contains(&login)
+        || decoded(urls).contains(&login)
+        || options.any(|given| {
+            is_given(given) || is_given(given.trim_end().trim_end_matches(['"', '\'', ']']))
+        })
 }

@@ -128,6 +128,10 @@ impl Options {
         }
     }
 
+    pub(super) fn is_job(&self) -> bool {
+        self.every.is_some() || self.tick.is_some() || self.cron.is_some()
+    }
+
     /// The request, if it has a schedule.
     pub(super) fn job(&self, locks: &LockManager) -> Option<LockRequest<Once>> {
         let request = self.request(locks);

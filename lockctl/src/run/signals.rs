@@ -13,12 +13,16 @@ use nix::sys::signal::{SigSet, Signal, raise};
 use tokio::sync::watch;
 
 use super::group::Group;
+use super::terminal::{return_to_own_group, signal_own_group};
 use crate::exit::Exit;
 
 /// After one of these, no further command is started.
 const ENDING: [Signal; 4] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM];
 
 const OTHERS: [Signal; 6] = [SIGALRM, SIGCONT, SIGTSTP, SIGUSR1, SIGUSR2, SIGWINCH];
+
+/// The whole group of `lockctl` gets one of these if a process in it uses the terminal without the foreground.
+const TERMINAL: [Signal; 2] = [SIGTTIN, SIGTTOU];
 
 #[derive(Default)]
 pub(super) struct Signals(watch::Sender<State>);
@@ -27,14 +31,15 @@ pub(super) struct Signals(watch::Sender<State>);
 struct State {
     command: Option<Group>,
     stop: Option<Signal>,
+    /// `stop_job` was called, and this process has not continued yet.
+    is_stopping_job: bool,
 }
 
 impl Signals {
     /// Call this before any other thread starts, so that all threads block the signals.
     pub(super) fn listen() -> io::Result<Arc<Self>> {
-        let awaited: SigSet = ENDING.into_iter().chain(OTHERS).collect();
-        // SIGTTOU would stop this process when it takes the terminal back.
-        (awaited | SIGTTOU).thread_block()?;
+        let awaited: SigSet = ENDING.into_iter().chain(OTHERS).chain(TERMINAL).collect();
+        awaited.thread_block()?;
         let signals = Arc::new(Self::default());
         let receiver = Arc::clone(&signals);
         std::thread::Builder::new().spawn(move || {
@@ -51,11 +56,23 @@ impl Signals {
             if is_ending {
                 state.stop = Some(signal);
             }
+            let mut signal = signal;
+            if signal == SIGCONT {
+                state.is_stopping_job = false;
+            } else if TERMINAL.contains(&signal) {
+                if std::mem::take(&mut state.is_stopping_job) {
+                    return stop_this_process();
+                }
+                if return_to_own_group(state.command) {
+                    return;
+                }
+                // The shell only offers `fg` if all processes of the job have stopped.
+                signal = SIGTSTP;
+            }
             match state.command {
                 Some(command) if is_ending => command.ask_to_end(signal),
                 Some(command) => command.signal(signal),
-                // SIGTTIN has the same effect, and is not blocked.
-                None if signal == SIGTSTP => _ = raise(SIGTTIN),
+                None if signal == SIGTSTP => stop_this_process(),
                 None => {}
             }
         });
@@ -65,11 +82,26 @@ impl Signals {
         self.0.send_modify(|state| state.command = command);
     }
 
+    /// Stops `lockctl`, and the script or pipe around it, until `fg`.
+    pub(super) fn stop_job(&self) {
+        self.0.send_modify(|state| {
+            state.is_stopping_job = true;
+            signal_own_group(SIGTTIN);
+        });
+    }
+
+    pub(super) fn is_stopping_job(&self) -> bool {
+        self.0.borrow().is_stopping_job
+    }
+
+    /// The signal that has asked this process to end.
+    pub(super) fn ending(&self) -> Option<Signal> {
+        self.0.borrow().stop
+    }
+
     /// Fails if a signal has asked this process to end.
     pub(super) fn check(&self) -> Result<(), Exit> {
-        self.0
-            .borrow()
-            .stop
+        self.ending()
             .map_or(Ok(()), |signal| Err(Exit::silent(status_after(signal))))
     }
 
@@ -83,12 +115,19 @@ impl Signals {
 
     /// After Ctrl-C, a shell only leaves its loop if the program has died from the signal.
     pub(super) fn end_if_interrupted(&self, status: u8) {
-        if status == status_after(SIGINT) && self.0.borrow().stop == Some(SIGINT) {
+        if status == status_after(SIGINT) && self.ending() == Some(SIGINT) {
             let _ = SigSet::from(SIGINT)
                 .thread_unblock()
                 .and_then(|()| raise(SIGINT));
         }
     }
+}
+
+/// SIGSTOP would stop this process even if no shell can continue it.
+fn stop_this_process() {
+    let signal = SigSet::from(SIGTTIN);
+    let _ = raise(SIGTTIN).and_then(|()| signal.thread_unblock());
+    let _ = signal.thread_block();
 }
 
 pub(super) fn status_after(signal: Signal) -> u8 {

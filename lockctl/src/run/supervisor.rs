@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::group::{Group, this_program};
 use super::guard::{Guard, now};
 use super::options::Options;
-use super::signals::Signals;
-use super::terminal::{Terminal, signal_own_group};
+use super::signals::{Signals, status_after};
+use super::terminal::{AfterStop, Terminal, signal_own_group};
 use super::{environment, gate};
 use crate::exit::{Exit, LOST, SYSTEM, warn};
 
@@ -36,26 +36,33 @@ pub(super) async fn run(
         run.stop(Stop::Refused(exit.status));
     }
     let status = loop {
-        run.collect();
+        run.collect(signals);
         if let Some(status) = run.finished() {
             break status;
         }
-        let pause = run.enforce(&lease);
+        let pause = run.enforce(&lease, signals);
         tokio::select! {
             _ = children.recv() => {}
             () = lease.lost(), if run.stop.is_none() => {}
             () = sleep(pause) => {}
         }
     };
+    // This comes first, because `signals` can only take the terminal from a command that it knows.
+    let had_terminal = run.terminal.as_ref().is_some_and(Terminal::take_back);
     signals.pass_to(None);
     if let Some(mut guard) = run.guard.take() {
         // The id of the group may be used again, so the guard must not signal it.
         let _ = guard.process.kill().and_then(|()| guard.process.wait());
     }
-    let had_terminal = run.terminal.as_ref().is_some_and(Terminal::take_back);
-    if had_terminal && is_killed_by(status, Signal::SIGINT) && signals.check().is_ok() {
-        signals.receive(Signal::SIGINT);
-        signal_own_group(Signal::SIGINT);
+    let code = exit_code(status);
+    if had_terminal {
+        // A pager may have been stopped just now, because it did not have the terminal.
+        signal_own_group(Signal::SIGCONT);
+        // Only the command has got Ctrl-C. If it handles the signal, it usually exits with the same status.
+        if code == status_after(Signal::SIGINT) && signals.check().is_ok() {
+            signals.receive(Signal::SIGINT);
+            signal_own_group(Signal::SIGINT);
+        }
     }
     if run.has_killed_others && !options.quiet {
         warn("background processes of the command were killed; let the command wait for them");
@@ -68,13 +75,15 @@ pub(super) async fn run(
         )),
         Some(Stop::Refused(status)) => Err(Exit::silent(status)),
         None => {
-            let code = status
-                .terminating_signal()
-                .map(|signal| 128 + signal)
-                .or(status.exit_status());
-            let code = code
-                .and_then(|code| u8::try_from(code).ok())
-                .unwrap_or(SYSTEM);
+            if let Some(signal) = run.asked_to_end
+                && code == 0
+                && options.is_job()
+                && !options.quiet
+            {
+                warn(&format!(
+                    "the command exited with 0 after {signal}, so the job has succeeded; if it stops halfway, exit with another status"
+                ));
+            }
             Exit::unless(code == 0, code)
         }
     }
@@ -105,6 +114,8 @@ struct Supervisor {
     stop: Option<Stop>,
     /// The value of `stop` when the command ended. A later loss does not change its result.
     stopped_by: Option<Stop>,
+    /// A signal to `lockctl` that came before the command ended.
+    asked_to_end: Option<Signal>,
     /// Other processes of the group did not end with the command.
     has_killed_others: bool,
     /// How and when the command ended.
@@ -127,13 +138,14 @@ impl Supervisor {
         Ok(Self {
             group,
             guard: Some(Guard::spawn(group, opener)?),
-            terminal: Terminal::open(group),
+            terminal: Terminal::open(group, options.repeat),
             started,
             ttl,
             deadline: None,
             resume: None,
             stop: None,
             stopped_by: None,
+            asked_to_end: None,
             has_killed_others: false,
             ended: None,
         })
@@ -150,21 +162,12 @@ impl Supervisor {
     }
 
     /// Collects every child that has ended, as process 1 has to.
-    fn collect(&mut self) {
+    fn collect(&mut self, signals: &Signals) {
         let mut ended = None;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             let is = |group: Group| group.0.as_raw() == pid.as_raw_nonzero().get();
             match status.stopping_signal().map(Signal::try_from) {
-                Some(Ok(signal))
-                    if is(self.group)
-                        && self
-                            .terminal
-                            .as_ref()
-                            .is_some_and(|terminal| terminal.follow_stop(signal)) =>
-                {
-                    // Without a shell, the command may be stopped again at once.
-                    self.resume = Some(now() + Duration::from_millis(20));
-                }
+                Some(Ok(signal)) if is(self.group) => self.follow_stop(signal, signals),
                 None if is(self.group) => ended = Some(status),
                 None if self
                     .guard
@@ -190,8 +193,20 @@ impl Supervisor {
                 Some(Stop::NoGuard) if status.exit_status() == Some(0) => None,
                 stop => stop,
             };
+            self.asked_to_end = signals.ending();
             self.ended = Some((status, now()));
         }
+    }
+
+    /// A signal has stopped the command.
+    fn follow_stop(&mut self, signal: Signal, signals: &Signals) {
+        match self.terminal.as_ref().map(|it| it.after_stop(signal)) {
+            Some(AfterStop::Continue) => {}
+            Some(AfterStop::StopJob) => signals.stop_job(),
+            Some(AfterStop::Nothing) | None => return,
+        }
+        // Without a shell, the command may be stopped again at once.
+        self.resume = Some(now() + Duration::from_millis(20));
     }
 
     /// The status of the command, if the lock may be released.
@@ -218,7 +233,7 @@ impl Supervisor {
     }
 
     /// Follows the lease, and stops the command near its end. Returns the time until the next look.
-    fn enforce(&mut self, lease: &Lease) -> Duration {
+    fn enforce(&mut self, lease: &Lease, signals: &Signals) -> Duration {
         self.ttl = self.ttl.max(lease.remaining());
         // The clock is read first, so a pause between the two can only make the deadline earlier.
         let time = now();
@@ -244,7 +259,7 @@ impl Supervisor {
         let left = self.deadline.unwrap_or_default().saturating_sub(now());
         if left.is_zero() {
             self.group.signal(Signal::SIGKILL);
-        } else if self.resume.take_if(|at| *at <= time).is_some() {
+        } else if !signals.is_stopping_job() && self.resume.take_if(|at| *at <= time).is_some() {
             self.terminal.iter().for_each(Terminal::offer);
             self.group.signal(Signal::SIGCONT);
         }
@@ -288,6 +303,14 @@ impl Supervisor {
         };
         Exit::new(LOST, format!("the command was stopped: {reason}"))
     }
+}
+
+/// The status as a shell reports it.
+fn exit_code(status: WaitStatus) -> u8 {
+    let code = status.terminating_signal().map(|signal| 128 + signal);
+    let code = code.or(status.exit_status());
+    code.and_then(|code| u8::try_from(code).ok())
+        .unwrap_or(SYSTEM)
 }
 
 fn is_killed_by(status: WaitStatus, signal: Signal) -> bool {

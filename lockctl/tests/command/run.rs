@@ -4,7 +4,7 @@ use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, eventually};
 use nix::sys::signal::Signal;
 
-use crate::site::{Site, assert_end, is_alive, signal};
+use crate::site::{Site, assert_end, assert_status, is_alive, shell, signal};
 
 #[test]
 fn the_command_keeps_its_status_arguments_and_files() {
@@ -160,4 +160,48 @@ fn as_process_1_it_collects_orphans_and_passes_signals_on() {
     let line = format!("unshare --map-root-user --pid --kill-child $RUN -- sh -c '{script}'");
     assert_eq!(site.assert(&line, 143).0, "1\n");
     assert_eq!(site.fleet.nodes_with("shop:k"), 0);
+}
+
+/// Nothing listens on the last node. The three others are a majority.
+#[test]
+fn a_password_is_hidden_however_the_list_writes_it() {
+    let site = Site::start(3);
+    // New servers only vote after a process has reached all of its nodes.
+    site.assert("$RUN --wait 60s -- true", 0);
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("socket");
+    let (socket, port) = (socket.display(), lock_tests::port::ReservedPort::new());
+    let (others, address) = (site.fleet.lock_nodes(), port.address());
+    let json = |node: &str| format!(r#"["{}","{node}"]"#, others.replace(',', r#"",""#));
+    for (nodes, password) in [
+        (format!("{others},redis://:a%2Fb@{address}"), "a/b"),
+        (format!("{others},redis://:a%2Fb@{address}"), "a%2Fb"),
+        (format!("{others},redis://u:a+%2c%40@{address}"), "a+,@"),
+        (format!("{others},redis://:ab@{address}"), "ab\n"),
+        (format!("{others},unix://{socket}?pass=a%26b&db=1"), "a&b"),
+        (format!("{others},unix://{socket}?pass=a+b"), "a b"),
+        (json(&format!("unix://{socket}?pass=a%2Fb")), "a/b"),
+    ] {
+        let line =
+            "$RUN --wait 60s -- sh -c 'echo ${REDIS_PASSWORD-hidden} $REDIS_USER $PGPASSWORD'";
+        let mut command = shell(&nodes, line);
+        command.env("REDIS_USER", "a");
+        command.envs([("REDIS_PASSWORD", password), ("PGPASSWORD", password)]);
+        let expected = format!("hidden a {}\n", password.trim());
+        assert_eq!(assert_status(command, 0).0, expected, "{nodes}");
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_exits_with_0_after_a_signal_has_succeeded_with_a_warning() {
+    let script = r#"trap "exit 0" TERM; echo held; while :; do sleep 0.05; done 2>&-"#;
+    let site = Site::start(1);
+    for (flags, warns) in [("", false), ("--tick 1 --quiet", false), ("--tick 2", true)] {
+        let mut job = site.spawn(&format!("--ttl 60s {flags}"), script);
+        job.expect("held").await;
+        job.terminate();
+        let output = assert_end(&mut job, 0).await;
+        assert_eq!(output.contains("after SIGTERM"), warns, "{flags}: {output}");
+    }
+    assert_eq!(site.assert("$RUN --tick 2 -- echo ran", 0).0, "");
 }

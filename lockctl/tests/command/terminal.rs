@@ -61,3 +61,54 @@ async fn ctrl_z_returns_to_the_shell_and_fg_continues() {
     see(&mut terminal, "got-later").await;
     assert_end(&mut terminal, 0).await;
 }
+
+/// If the command has not used the terminal, its status does not matter.
+#[tokio::test]
+async fn ctrl_c_ends_repeat_even_if_the_command_handles_it() {
+    for (status, first) in [(130, "$ASK"), (1, "echo got-it")] {
+        let site = Site::start(1);
+        let script = format!("trap 'exit {status}' INT; {first}; while :; do sleep 0.05; done");
+        let line = format!(r#"exec $RUN --every 1h --repeat -- sh -c "{script}""#);
+        let mut terminal = terminal(&site, &line);
+        terminal.write_line("it");
+        see(&mut terminal, "got-it").await;
+        terminal.write_line("\x03");
+        assert_end(&mut terminal, 0).await;
+        assert_eq!(site.fleet.nodes_with("shop:k"), 0);
+    }
+}
+
+/// A pager reads the terminal, and changes its settings. Each has its own signal.
+#[tokio::test]
+async fn a_pager_gets_the_terminal_back_after_the_command_has_used_it() {
+    let site = Site::start(1);
+    for first in ["true", "stty sane </dev/tty"] {
+        let mut terminal = terminal(&site, "exec bash --norc --noediting -i");
+        let command = r#"$RUN -- sh -c "$ASK; while echo; do sleep 0.05; done""#;
+        let pager = format!(
+            "sh -c 'for n in 1 2; do read line; echo $line; done; {first}; read key </dev/tty; echo key-$key'"
+        );
+        terminal.write_line(&format!("{command} | {pager}; exit $?"));
+        see(&mut terminal, "asking").await;
+        terminal.write_line("password");
+        see(&mut terminal, "got-password").await;
+        terminal.write_line("q");
+        see(&mut terminal, "key-q").await;
+        assert_end(&mut terminal, 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_pager_in_the_background_stops_the_job_until_fg() {
+    let site = Site::start(1);
+    let mut terminal = terminal(&site, "exec bash --norc --noediting -i");
+    // A shell would not do as the command, because it cannot stop during a `vfork`.
+    let command = "$RUN -- yes";
+    let pager = "sh -c 'read line; read key </dev/tty; echo key-$key'";
+    let wait = r#"until [ "$(jobs -s)" ]; do sleep 0.05; done; echo waited-$?"#;
+    terminal.write_line(&format!("{command} | {pager} & {wait}; fg; exit $?"));
+    see(&mut terminal, "waited-0").await;
+    terminal.write_line("q");
+    see(&mut terminal, "key-q").await;
+    assert_end(&mut terminal, 0).await;
+}

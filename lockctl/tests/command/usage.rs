@@ -108,3 +108,14 @@ fn help_and_completions_need_no_server() {
         assert!(script.contains("busy-status") && !script.contains("internal"));
     }
 }
+
+#[test]
+fn the_documented_unit_signals_only_lockctl_and_has_valid_flags() {
+    let page = include_str!("../../../docs/lockctl.md");
+    assert!(page.lines().any(|line| line == "KillMode=mixed"));
+    let mut lines = page.lines();
+    let start = lines.find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/"));
+    let (flags, _) = start.unwrap().split_once(" -- ").unwrap();
+    let line = format!("{flags} -- no-such-program");
+    assert_status(shell("memory()", &line), 127);
+}
