@@ -24,6 +24,10 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long to wait for them after SIGKILL. A killed process stays in its group until its parent collects it.
 const GIVE_UP: Duration = Duration::from_secs(5);
 
+/// How long `lockctl` stays after a pager may have continued. If it ends before the shell has noticed that, the shell
+/// reports the job as stopped.
+const SHELL_NOTICES: Duration = Duration::from_millis(100);
+
 pub(super) async fn run(
     lease: Arc<Lease>,
     options: &Options,
@@ -63,6 +67,9 @@ pub(super) async fn run(
             signals.receive(Signal::SIGINT);
             signal_own_group(Signal::SIGINT);
         }
+    }
+    if run.has_asked_for_terminal {
+        sleep(SHELL_NOTICES).await;
     }
     if run.has_killed_others && !options.quiet {
         warn("background processes of the command were killed; let the command wait for them");
@@ -109,6 +116,8 @@ struct Supervisor {
     ttl: Duration,
     /// When the group is killed. `None`: the gate is still closed.
     deadline: Option<Duration>,
+    /// The command has used the terminal without having the foreground.
+    has_asked_for_terminal: bool,
     /// When a stopped command continues.
     resume: Option<Duration>,
     stop: Option<Stop>,
@@ -142,6 +151,7 @@ impl Supervisor {
             started,
             ttl,
             deadline: None,
+            has_asked_for_terminal: false,
             resume: None,
             stop: None,
             stopped_by: None,
@@ -201,7 +211,7 @@ impl Supervisor {
     /// A signal has stopped the command.
     fn follow_stop(&mut self, signal: Signal, signals: &Signals) {
         match self.terminal.as_ref().map(|it| it.after_stop(signal)) {
-            Some(AfterStop::Continue) => {}
+            Some(AfterStop::Continue) => self.has_asked_for_terminal = true,
             Some(AfterStop::StopJob) => signals.stop_job(),
             Some(AfterStop::Nothing) | None => return,
         }
