@@ -2,6 +2,7 @@
 
 mod attribute;
 mod bad_input;
+mod braces;
 mod dropped_manager;
 mod extremes;
 mod functions;

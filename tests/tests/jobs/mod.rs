@@ -1,5 +1,6 @@
 //! Jobs with `cron`, `every` and `tick`: each period or tick has one successful run, over all processes.
 
+mod closures;
 mod cron;
 mod every;
 mod lead;

@@ -10,6 +10,7 @@ mod remember;
 mod rush;
 mod service;
 mod stored;
+mod warnings;
 
 use std::time::Duration;
 
