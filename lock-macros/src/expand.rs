@@ -324,6 +324,11 @@ fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
     } else if options.finishes() {
         set("finish_on_cancel", args.ttl.span(), TokenStream::new());
     }
+    if (options.is_job() || options.remember.is_some())
+        && let Some(outline) = args.keys.outline()
+    {
+        set("template", args.ttl.span(), outline.to_token_stream());
+    }
     match &options.wait {
         Wait::OneAttempt => {}
         Wait::AtMost(limit) => set("wait", limit.span(), time(limit, krate)),

@@ -3,6 +3,7 @@
 //! A template has the syntax of `format!`. A placeholder with a plain name stays as it is, so that the compiler's
 //! messages point into the literal. Other placeholders, such as `{order.id}`, become positional arguments.
 
+mod outline;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,9 @@ use syn::{Error, Expr, ExprLit, Ident, Lit, LitStr, Member, Result};
 use crate::span::{generated_at, moved_to};
 
 use self::template::{Piece, split};
+
+/// Methods that change the type of a text.
+const CONVERSIONS: [&str; 4] = ["into", "to_owned", "to_string", "as_str"];
 
 /// The value of `key` or `keys`.
 pub(crate) enum Keys {
@@ -74,6 +78,14 @@ impl Keys {
         match self {
             Self::One(key) => is_name(key),
             Self::All(keys) => keys.iter().any(is_name),
+        }
+    }
+
+    /// Returns the only key with `*` for the text of each argument, if arguments are a part of it.
+    pub(crate) fn outline(&self) -> Option<String> {
+        match self {
+            Self::One(key) => key.outline(),
+            Self::All(keys) => keys.first()?.outline(),
         }
     }
 
@@ -149,7 +161,6 @@ fn text(value: &Expr) -> Option<&LitStr> {
 /// Returns an error for text with placeholders that is not a template, such as `"order:{id}".to_owned()`. All calls
 /// would share this key.
 fn template_in_call(value: &Expr) -> Option<Error> {
-    const CONVERSIONS: [&str; 4] = ["into", "to_owned", "to_string", "as_str"];
     let Expr::MethodCall(call) = value else {
         return None;
     };

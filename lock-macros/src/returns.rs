@@ -87,6 +87,12 @@ impl Output {
         }
     }
 
+    /// Whether the type has a `_` outside of its `Ok` value.
+    pub(crate) fn may_infer_error(&self) -> bool {
+        let in_value = ok_type(&self.ty).map_or(0, |value| underscores(value.to_token_stream()));
+        underscores(self.ty.to_token_stream()) > in_value
+    }
+
     /// Returns an error for the responses of web frameworks that `remember` cannot store. The compiler would report many.
     pub(crate) fn check_storable(&self) -> Result<()> {
         let is_response = |part: &Type| matches!(part, Type::Path(part) if part.path.segments.last().is_some_and(|last| last.ident == "Json"));
@@ -154,6 +160,15 @@ fn check_unit(name: &Ident, position: impl ToTokens, can_fail: bool) -> Result<(
              `E: From<LockError>`, or write `on_busy = skip` to return quietly"
         ),
     ))
+}
+
+fn underscores(tokens: TokenStream) -> usize {
+    let count = |tree| match tree {
+        TokenTree::Group(group) => underscores(group.stream()),
+        TokenTree::Ident(word) => usize::from(word == "_"),
+        _ => 0,
+    };
+    tokens.into_iter().map(count).sum()
 }
 
 /// Returns the positions of the first and the last token.

@@ -1,5 +1,9 @@
 //! Turns the values and requests of `remember` into bytes. This runs the code of users, so only their tasks call it.
 
+mod digest;
+
+use std::any::type_name;
+use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -7,6 +11,8 @@ use ciborium::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
+
+use digest::digest;
 
 /// Stores a `T` for a function that returns a `W`. They differ for `Json<T>`, which is not `Serialize`.
 #[derive(Debug)]
@@ -22,7 +28,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 
     /// The value as JSON, or why a later caller cannot get it.
-    pub(crate) fn write(&self, value: &W, limit: usize) -> Result<Vec<u8>, String> {
+    pub(crate) fn write(&self, value: &W, limit: usize) -> Result<Written, String> {
         let write = || {
             let json = serde_json::to_vec((self.view)(value)).map_err(|_| "it cannot be written as JSON, for example because the keys of a map are no strings")?;
             if json.len() > limit {
@@ -31,9 +37,11 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
                     json.len()
                 ));
             }
-            self.read(&json)
+            let back = self
+                .read(&json)
                 .map_err(|error| format!("it cannot be read back: {error}"))?;
-            Ok(json)
+            let is_changed = differ((self.view)(value), (self.view)(&back));
+            Ok(Written { json, is_changed })
         };
         // The function has succeeded, so it needs a record in every case.
         catch_unwind(AssertUnwindSafe(write))
@@ -47,11 +55,25 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
             .map_err(|error| {
                 format!(
                     "the JSON does not fit `{}` at column {}",
-                    std::any::type_name::<T>(),
+                    type_name::<T>(),
                     error.column()
                 )
             })
     }
+}
+
+/// A value that can be stored.
+pub(crate) struct Written {
+    pub(crate) json: Vec<u8>,
+    /// A later caller gets another value.
+    pub(crate) is_changed: bool,
+}
+
+/// Compares values that may lack `PartialEq`.
+fn differ<T: Serialize>(one: &T, other: &T) -> bool {
+    // The variants of an untagged enum can look the same to serde. Those of a `Cow` mean the same.
+    let is_cow = type_name::<T>().starts_with("alloc::borrow::Cow<");
+    !is_cow && discriminant(one) != discriminant(other) || digest(one) != digest(other)
 }
 
 /// The return type of a function with `remember`.

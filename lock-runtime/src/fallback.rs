@@ -3,6 +3,10 @@
 //! The generated code calls a function of one of these traits. If the return type does not implement it, the compiler
 //! shows the message of the trait. It says what to write instead.
 
+use std::any::{Any, type_name};
+use std::error::Error;
+use std::io;
+
 use crate::error::LockError;
 
 #[cfg(feature = "remember")]
@@ -163,6 +167,14 @@ impl<T, E: LockFailure> Skipped for Result<Option<T>, E> {}
 pub trait JobResult {
     /// Whether the job has succeeded.
     fn is_success(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        None
+    }
 }
 
 impl JobResult for () {
@@ -181,6 +193,13 @@ impl<T, E> JobResult for Result<T, E> {
     fn is_success(&self) -> bool {
         self.is_ok()
     }
+
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.as_ref().err().map(error_text)
+    }
 }
 
 /// The return type of a closure that may end after its caller was dropped.
@@ -192,6 +211,11 @@ impl<T, E> JobResult for Result<T, E> {
 pub trait Fallible {
     /// Whether the closure has succeeded.
     fn is_ok(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static;
 }
 
 #[diagnostic::do_not_recommend]
@@ -199,4 +223,24 @@ impl<T: JobResult> Fallible for T {
     fn is_ok(&self) -> bool {
         self.is_success()
     }
+
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.error_text()
+    }
+}
+
+/// The text of an error whose traits are not known. For other types than the common ones, it is the name of the type.
+pub fn error_text<E: 'static>(error: &E) -> String {
+    fn text<T: ToString + 'static>(error: &dyn Any) -> Option<String> {
+        error.downcast_ref().map(T::to_string)
+    }
+    text::<LockError>(error)
+        .or_else(|| text::<io::Error>(error))
+        .or_else(|| text::<Box<dyn Error + Send + Sync>>(error))
+        .or_else(|| text::<String>(error))
+        .or_else(|| text::<&str>(error))
+        .unwrap_or_else(|| format!("an error of the type `{}`", type_name::<E>()))
 }

@@ -1,6 +1,7 @@
 //! Runs a function under a lock, for the attribute and for [`LockRequest::run`].
 
 mod by_hand;
+mod failure;
 mod finish;
 #[cfg(feature = "remember")]
 pub(crate) mod remember;
@@ -20,7 +21,8 @@ use crate::quorum::NotAcquired;
 use crate::quorum::expiry::End;
 use crate::telemetry::{CALL_LINES, CallSpan, Cancellation};
 
-pub use finish::{Finish, Returned};
+pub use failure::{ErrorText, Returned};
+pub use finish::Finish;
 
 /// Panics if this code does not run under a lock. Use it in functions that must never be called without one.
 ///

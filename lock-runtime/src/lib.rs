@@ -138,7 +138,9 @@ pub mod __private {
     pub use ::std::format;
     pub use ::std::time::Duration;
 
-    pub use crate::guard::{Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease};
+    pub use crate::guard::{
+        ErrorText, Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease,
+    };
     pub use crate::key::IntoKey;
     pub use crate::manager::{LockManager, request};
 

@@ -16,6 +16,7 @@ use crate::timetable::Timetable;
 
 /// See the [module](self).
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(crate) struct LockOptions {
     /// The name in logs and metrics.
     pub(crate) name: &'static str,
@@ -32,6 +33,8 @@ pub(crate) struct LockOptions {
     /// The function runs in a task of its own, so that it finishes if its caller is dropped.
     pub(crate) finishes: bool,
     pub(crate) fenced: bool,
+    /// An argument of the function has put a brace into the key.
+    pub(crate) has_braces_from_data: bool,
     /// How often the job may succeed. `None`: it runs for each call.
     pub(crate) schedule: Option<Schedule>,
     /// The settings of `cron`, or why they are invalid. A call derives its `schedule` from them.
@@ -47,6 +50,8 @@ pub(crate) struct Remembering {
     pub(crate) life: Duration,
     /// The hash of the request, or why there is none.
     pub(crate) request: Option<Result<Box<[u8]>, Arc<str>>>,
+    /// The template of the key, with `*` for each placeholder.
+    pub(crate) template: Option<&'static str>,
 }
 
 /// Nodes count in milliseconds, and a timer may be early by a tenth.
@@ -82,6 +87,7 @@ impl LockOptions {
             on_lost: OnLost::Cancel,
             finishes: false,
             fenced: false,
+            has_braces_from_data: false,
             schedule: None,
             cron: None,
             remember: None,
@@ -155,7 +161,7 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
     }
 
     fn fault_of_remember(&self) -> Option<String> {
-        let Remembering { life, request } = self.remember.as_deref()?;
+        let Remembering { life, request, .. } = self.remember.as_deref()?;
         if self.keys.len() > 1 {
             Some(
                 "`remember` works with one key; acquire the other locks inside the function"

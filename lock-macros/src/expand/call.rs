@@ -43,24 +43,21 @@ impl Call<'_> {
         body: &TokenStream,
     ) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
-        let is_success = self.is_success();
+        let (is_success, error_text) = (self.is_success(), self.error_text());
         let whole = match (self.options.remember.is_some(), self.options.finishes()) {
-            (true, finishes) => {
-                let run = Ident::new(
-                    if finishes {
-                        "spawn_and_store"
-                    } else {
-                        "run_and_store"
-                    },
-                    mixed,
-                );
-                Some(
-                    quote_spanned!(mixed=> #krate::Remembered::plain(__lock_guard.#run(__lock_body, __lock_codec).await)),
-                )
-            }
-            (false, true) => Some(
-                quote_spanned!(mixed=> __lock_guard.spawn(__lock_body, |__lock_value| #is_success).await),
+            (true, true) => Some(
+                quote_spanned!(mixed=> #krate::Remembered::plain(__lock_guard.spawn_and_store(__lock_body, __lock_codec, #error_text).await)),
             ),
+            (true, false) => Some(
+                quote_spanned!(mixed=> #krate::Remembered::plain(__lock_guard.run_and_store(__lock_body, __lock_codec).await)),
+            ),
+            (false, true) => Some(quote_spanned! {mixed=>
+                __lock_guard.spawn(
+                    __lock_body,
+                    |__lock_value| #is_success,
+                    |__lock_value| #krate::__private::Returned(__lock_value).error().map(#error_text),
+                ).await
+            }),
             (false, false) => None,
         };
         if let Some(whole) = whole {
@@ -85,6 +82,17 @@ impl Call<'_> {
             });
             #success
             __lock_guard.finish().await;
+        }
+    }
+
+    /// Returns a function that turns the error of the body into text.
+    fn error_text(&self) -> TokenStream {
+        let (mixed, krate) = (Span::mixed_site(), self.krate);
+        // If the compiler does not know the type yet, it chooses `Display`, and fails later if the type lacks it.
+        if self.output.may_infer_error() {
+            quote_spanned!(mixed=> #krate::fallback::error_text)
+        } else {
+            quote_spanned!(mixed=> |__lock_error| #krate::__private::ErrorText::new(__lock_error).text())
         }
     }
 

@@ -33,6 +33,8 @@ pub(crate) struct ManagerInner {
     pub(crate) meters: Meters,
     /// The job that has last used each key, to find two jobs with one key.
     pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
+    /// The function with `remember` that has last used a key or a template (`true`), by its hash.
+    pub(crate) remembering: Mutex<HashMap<(bool, u64), &'static str>>,
     /// Its nodes never answer, so no call waits for them.
     pub(crate) is_unavailable: bool,
     /// How many more calls expect a busy lock, because an earlier one was busy.
@@ -50,6 +52,7 @@ impl ManagerInner {
             max_ttl,
             meters: Meters::new(),
             jobs: Mutex::default(),
+            remembering: Mutex::default(),
             is_unavailable: false,
             expect_busy: AtomicU8::new(0),
         }

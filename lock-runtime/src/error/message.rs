@@ -156,7 +156,8 @@ struct Subject<'a>(Option<&'a LockKey>);
 impl fmt::Display for Subject<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(key) => write!(f, "lock `{}`", Visible(key.as_str())),
+            // `without_keys` takes the next backtick for the end of the key.
+            Some(key) => write!(f, "lock `{}`", Visible(&key.as_str().replace('`', "'"))),
             None if f.alternate() => f.write_str("lock"),
             None => f.write_str("the lock"),
         }

@@ -3,6 +3,7 @@
 mod config;
 mod last_run;
 mod message;
+mod redact;
 mod vote;
 
 use std::io;
@@ -15,8 +16,11 @@ pub(crate) use config::MOST_NODES;
 pub use config::{AlreadyInstalled, ConfigError};
 pub use last_run::LastRun;
 pub(crate) use message::Redacted;
+pub(crate) use redact::{panic_text, without_keys};
 pub(crate) use vote::Listed;
 pub use vote::{NodeVote, Vote};
+
+const SKIPPED: &str = " (`repeat` skips this job)";
 
 /// Why a lock was not acquired, or was lost.
 ///
@@ -209,7 +213,15 @@ impl LockError {
     #[doc(hidden)]
     #[must_use]
     pub fn is_for_on_busy(&self) -> bool {
-        self.is_busy() || self.is_already_done() || self.is_not_due()
+        self.is_busy()
+            || self.is_already_done()
+            || self.is_not_due()
+            || matches!(self, Self::InvalidKey { reason, .. } if reason.ends_with(SKIPPED))
+    }
+
+    /// An invalid key that `on_busy` answers, so that a `?` does not keep the closure of `repeat` from its other jobs.
+    pub(crate) fn skipped_key(key: &LockKey, reason: &str) -> Self {
+        Self::invalid_key(key, &[reason, SKIPPED].concat())
     }
 
     /// Whether too few nodes answered. Return 503, and check the nodes. [`ShuttingDown`](Self::ShuttingDown) is not an

@@ -2,8 +2,7 @@
 //!
 //! The caller acquires the lock. So a caller that is dropped while it waits leaves the queue, and no body begins.
 
-use std::ops::Deref;
-use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::thread;
@@ -11,12 +10,13 @@ use std::thread;
 use futures_util::FutureExt;
 use futures_util::future::{Either, join_all, select};
 use tracing::instrument::WithSubscriber;
-use tracing::{Instrument, Span};
+use tracing::{Dispatch, Instrument, Span, dispatcher};
 
 use super::{Guard, Guarded, running_lease};
-use crate::error::LockError;
+use crate::error::{LockError, panic_text, without_keys};
 use crate::fallback::Fallible;
 use crate::lease::{Lease, current};
+use crate::manager::job::reports::Reports;
 use crate::manager::{LockRequest, Once, scoped};
 use crate::telemetry::{CALL_LINES, Cancellation};
 
@@ -69,7 +69,9 @@ impl LockRequest<Finish> {
         let mut guard = Guard::new(self);
         guard.acquire().await?;
         let body = async { body(running_lease()).await };
-        guard.spawn(body, Fallible::is_ok).await
+        guard
+            .spawn(body, Fallible::is_ok, Fallible::failure_text)
+            .await
     }
 }
 
@@ -80,11 +82,16 @@ impl Guard {
         self,
         body: F,
         is_success: fn(&F::Output) -> bool,
+        error_text: fn(&F::Output) -> Option<String>,
     ) -> impl Future<Output = Result<F::Output, LockError>> + Send
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        self.in_task(move |guard| guard.complete(body, is_success), is_success)
+        self.in_task(
+            move |guard| guard.complete(body, is_success),
+            is_success,
+            error_text,
+        )
     }
 
     /// Runs the body under the acquired lock, and releases the lock.
@@ -106,6 +113,7 @@ impl Guard {
         mut self,
         work: impl FnOnce(Self) -> W,
         is_success: fn(&T) -> bool,
+        error_text: impl Fn(&T) -> Option<String> + Send + 'static,
     ) -> Result<T, LockError>
     where
         T: Send + 'static,
@@ -120,8 +128,10 @@ impl Guard {
         let mut ending = Ending {
             outcome: None,
             is_success,
+            error_text,
             lease: Arc::clone(&lease),
             span: Span::current(),
+            subscriber: dispatcher::get_default(Dispatch::clone),
         };
         let work = AssertUnwindSafe(Box::pin(work(self))).catch_unwind();
         let task = async move {
@@ -133,7 +143,9 @@ impl Guard {
             });
             ending
         };
-        let task = task.in_current_span().with_current_subscriber();
+        let task = Reports::follow(task)
+            .in_current_span()
+            .with_current_subscriber();
         let task = runtime.spawn(match scoped() {
             Some(manager) => Either::Left(manager.scope(task)),
             None => Either::Right(task),
@@ -152,27 +164,42 @@ impl Guard {
 }
 
 /// How a body has ended. If no caller takes the outcome, dropping this logs and counts it.
-struct Ending<T> {
+struct Ending<T, D: Fn(&T) -> Option<String>> {
     outcome: Option<thread::Result<Result<T, LockError>>>,
     is_success: fn(&T) -> bool,
+    error_text: D,
     lease: Arc<Lease>,
+    /// The span and the subscriber of the caller. The runtime drops this value outside of both.
     span: Span,
+    subscriber: Dispatch,
 }
 
-impl<T> Drop for Ending<T> {
+impl<T, D: Fn(&T) -> Option<String>> Drop for Ending<T, D> {
     fn drop(&mut self) {
-        let outcome = match &self.outcome {
-            None => return,
-            Some(Ok(Ok(value))) if (self.is_success)(value) => Cancellation::Finished,
-            Some(Ok(_)) => Cancellation::Failed,
-            Some(Err(_)) => Cancellation::Panicked,
+        let Some(ended) = &self.outcome else {
+            return;
         };
-        self.span
-            .in_scope(|| ended_without_caller(&self.lease, outcome));
+        let outcome = match ended {
+            Ok(Ok(value)) if (self.is_success)(value) => Cancellation::Finished,
+            Ok(_) => Cancellation::Failed,
+            Err(_) => Cancellation::Panicked,
+        };
+        let error = || match ended {
+            // The `Display` of a user may panic.
+            Ok(Ok(value)) => catch_unwind(AssertUnwindSafe(|| (self.error_text)(value)))
+                .unwrap_or_default()
+                .unwrap_or_else(|| "unknown".to_owned()),
+            Ok(Err(lost)) => lost.to_string(),
+            Err(panic) => panic_text(&**panic),
+        };
+        dispatcher::with_default(&self.subscriber, || {
+            let _inside = self.span.enter();
+            ended_without_caller(&self.lease, outcome, &error);
+        });
     }
 }
 
-fn ended_without_caller(lease: &Lease, outcome: Cancellation) {
+fn ended_without_caller(lease: &Lease, outcome: Cancellation, error: &dyn Fn() -> String) {
     let lease = lease.inner();
     lease.metrics.cancelled(outcome);
     if outcome == Cancellation::Finished {
@@ -181,32 +208,13 @@ fn ended_without_caller(lease: &Lease, outcome: Cancellation) {
     lease.quorum.counters.failed_without_caller.add();
     let (name, outcome) = (lease.options.name, outcome.label());
     if let Some(left_out) = CALL_LINES.may_log(name, outcome) {
+        let error = without_keys(&error(), &lease.options.keys);
         tracing::error!(
             name,
             outcome,
+            error,
             left_out,
             "function failed after its caller was dropped"
         );
-    }
-}
-
-/// The value of a guarded function, of any type. Its `is_ok()` is false only for an `Err`: for other types than
-/// `Result`, the compiler finds the method through `Deref`.
-#[derive(Debug)]
-pub struct Returned<'a, T>(pub &'a T);
-
-impl<T, E> Returned<'_, Result<T, E>> {
-    /// Whether the function has succeeded.
-    #[must_use]
-    pub fn is_ok(&self) -> bool {
-        self.0.is_ok()
-    }
-}
-
-impl<T> Deref for Returned<'_, T> {
-    type Target = Result<(), ()>;
-
-    fn deref(&self) -> &Self::Target {
-        &Ok(())
     }
 }

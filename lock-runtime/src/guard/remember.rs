@@ -10,15 +10,16 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::{Finish, Guard, running_lease};
-use crate::codec::{Codec, Storable, fingerprint};
+use crate::codec::{Codec, Storable, Written, fingerprint};
 use crate::error::{LockError, Redacted};
+use crate::fallback::error_text;
 use crate::lease::Lease;
 use crate::lease::result::FreshResult;
 use crate::manager::LockRequest;
 use crate::node::{Content, Kept, Kind};
 use crate::options::{LockOptions, Remembering};
 use crate::quorum::NotAcquired;
-use crate::telemetry::{CALL_LINES, ResultOutcome};
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
 
 /// A [`LockRequest`] whose result is stored. `C` is what happens if the caller is dropped: [`Finish`] or [`Stop`].
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,7 @@ impl LockRequest {
         self.options.remember = Some(Box::new(Remembering {
             life: time,
             request: None,
+            template: None,
         }));
         self.finish_on_cancel().typed()
     }
@@ -122,7 +124,7 @@ impl LockRequest<Remember> {
             return Ok(Ok(Remembered::stored(value)));
         }
         guard
-            .spawn_and_store(async { body(running_lease()).await }, codec)
+            .spawn_and_store(async { body(running_lease()).await }, codec, error_text)
             .await
     }
 }
@@ -173,13 +175,18 @@ impl Guard {
         self,
         body: impl Future<Output = Result<W, E>> + Send + 'static,
         codec: Codec<W, T>,
+        error_text: fn(&E) -> String,
     ) -> impl Future<Output = Outcome<W, E>> + Send
     where
         W: Send + 'static,
         T: Serialize + DeserializeOwned + 'static,
         E: Send + 'static,
     {
-        self.in_task(|guard| guard.run_and_store(body, codec), Result::is_ok)
+        self.in_task(
+            |guard| guard.run_and_store(body, codec),
+            Result::is_ok,
+            move |result| result.as_ref().err().map(error_text),
+        )
     }
 
     /// Runs the body, and releases the lock with its value. The release is queued in the same poll in which the body has
@@ -218,8 +225,13 @@ impl Guard {
         })
     }
 
-    fn release_with(&mut self, json: Result<Vec<u8>, String>) -> oneshot::Receiver<Arc<Content>> {
+    fn release_with(
+        &mut self,
+        written: Result<Written, String>,
+    ) -> oneshot::Receiver<Arc<Content>> {
         let options = &self.request.options;
+        let is_changed = written.as_ref().is_ok_and(|written| written.is_changed);
+        let json = written.map(|written| written.json);
         let reason = json.as_ref().err().cloned();
         let content = Arc::new(Content {
             kind: if json.is_ok() {
@@ -245,6 +257,12 @@ impl Guard {
             && let Some(left_out) = CALL_LINES.may_log(options.name, "no value")
         {
             tracing::error!(name = options.name, reason, left_out, "result not stored");
+        }
+        if is_changed && SETTING_LINES.may_log(options.name, "changed").is_some() {
+            tracing::warn!(
+                name = options.name,
+                "a result changes when it is read from JSON, so a retry gets another value; give each enum a tag"
+            );
         }
         other
     }

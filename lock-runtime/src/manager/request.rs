@@ -1,5 +1,7 @@
 //! A request for a lock: its options, and the call.
 
+mod shared_keys;
+
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,6 +122,19 @@ impl<R> LockRequest<R> {
     #[doc(hidden)]
     pub fn manager(mut self, manager: &LockManager) -> Self {
         self.manager = Some(Arc::clone(&manager.inner));
+        self
+    }
+
+    /// For the attribute: the key of a job or of `remember` has this form. Each `*` is the text of an argument.
+    #[doc(hidden)]
+    pub fn template(mut self, template: &'static str) -> Self {
+        let braces = |text: &str| text.matches(['{', '}']).count();
+        let is_in_braces = template.starts_with('{') && template.ends_with('}');
+        self.options.has_braces_from_data =
+            !is_in_braces && braces(self.options.first_key().as_str()) > braces(template);
+        if let Some(remember) = &mut self.options.remember {
+            remember.template = Some(template);
+        }
         self
     }
 
@@ -255,6 +270,8 @@ fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, Lo
             });
         }
     }
+    shared_keys::check_braces(manager, &options)?;
+    shared_keys::check_functions(manager, &options);
     Ok(options)
 }
 

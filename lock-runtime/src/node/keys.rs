@@ -39,6 +39,19 @@ pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether this lock is `{L}`, and has the same fencing token, record and result as the lock `L`.
+pub(crate) fn is_alias(key: &str, prefix: &str) -> bool {
+    if !key.ends_with('}') {
+        return false;
+    }
+    let lock = [prefix, key].concat();
+    let inner = lock
+        .strip_prefix('{')
+        .and_then(|rest| rest.strip_suffix('}'));
+    tag(&lock).is_some()
+        && inner.is_some_and(|inner| tag(inner).is_none() && slot(inner) == slot(&lock))
+}
+
 /// The key that stores the fencing token of a lock.
 pub(crate) fn fence(lock: &str) -> Arc<str> {
     in_slot_of(lock, FENCE).into()
@@ -209,6 +222,19 @@ mod tests {
         }
         for odd in ["a}b", "{}", "{}x", "}{", "}"] {
             assert_eq!(waiting(odd), None);
+        }
+    }
+
+    #[test]
+    fn exactly_the_keys_that_share_a_result_are_aliases() {
+        let lucky = numbered("a}", slot("a"));
+        assert!(is_alias(&format!("{{{lucky}}}"), ""));
+        for inner in ["a", "a{b", "{a}", "a}b", "}a", "{}a", "{", "}", &lucky] {
+            let outer = format!("{{{inner}}}");
+            let is_shared = result(inner) == result(&outer);
+            assert_eq!(is_alias(&outer, ""), is_shared, "{outer}");
+            assert_eq!(is_alias(&outer[1..], "{"), is_shared, "{outer}");
+            assert!(!is_alias(&outer, "shop:"), "{outer}");
         }
     }
 

@@ -19,9 +19,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::sleep;
 
-use crate::error::{LockError, Redacted};
+use crate::error::{LockError, Redacted, panic_text, without_keys};
 use crate::manager::LockManager;
-use crate::manager::job::reports::{JobId, Report, Reports};
+use crate::manager::job::reports::{InvalidKeys, JobId, Report, Reports};
 use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
 use crate::time::Backoff;
@@ -55,7 +55,7 @@ impl LockManager {
     /// An `Err` or a panic is logged, and the job gets [further attempts](Repeat::attempts).
     ///
     /// When a [`shutdown`](Self::shutdown) begins, the future awaits its running call, and returns `Ok`. It only returns an
-    /// error if the settings of a job are invalid.
+    /// error if the settings of a job are invalid. An invalid key is logged, and the other jobs continue.
     pub fn repeat<F, Fut>(&self, call: F) -> Repeat
     where
         F: FnMut() -> Fut + Send + 'static,
@@ -67,6 +67,7 @@ impl LockManager {
             closure: std::any::type_name::<F>(),
             attempts: Arc::clone(&attempts),
             plans: HashMap::new(),
+            invalid_keys: InvalidKeys::default(),
             knows_all_jobs: false,
             backoff: plan::backoff(),
         };
@@ -140,6 +141,7 @@ struct Repeating {
     closure: &'static str,
     attempts: Arc<AtomicU32>,
     plans: HashMap<JobId, Plan>,
+    invalid_keys: InvalidKeys,
     /// A call has ended without a failed run. Until then, a `?` may hide further jobs.
     knows_all_jobs: bool,
     backoff: Backoff,
@@ -157,15 +159,19 @@ impl Repeating {
                 .filter_map(|(id, plan)| Some((id.clone(), plan.pause?)))
                 .collect();
             let called = AssertUnwindSafe(async { call().await.failure() }).catch_unwind();
-            let (output, reports) = Reports::collect(pauses, called).await?;
-            let failure = output.unwrap_or_else(|panic| {
-                let text = panic
-                    .downcast_ref::<String>()
-                    .map(String::as_str)
-                    .or_else(|| panic.downcast_ref::<&str>().copied());
-                Some(format!("panicked: {}", text.unwrap_or("no message")))
-            });
+            let invalid_before = self.invalid_keys.count();
+            let (output, reports) =
+                Reports::collect(pauses, self.invalid_keys.clone(), called).await?;
+            let failure = output
+                .unwrap_or_else(|panic| Some(panic_text(&*panic)))
+                .map(|text| without_keys(&text, reports.keys().map(|(key, _)| key)));
+            let may_hide_jobs = failure.is_some() && self.invalid_keys.count() > invalid_before;
             let wakes = self.plan(reports, failure).await;
+            // The next call skips the invalid key, and reaches the jobs behind it.
+            if may_hide_jobs {
+                self.knows_all_jobs = false;
+                wakes.push(tokio::task::yield_now().boxed());
+            }
             // There is no reason to wake if the managers of all jobs are shutting down.
             if wakes.is_empty() {
                 break;
@@ -188,11 +194,6 @@ impl Repeating {
         reports: HashMap<JobId, Report>,
         failure: Option<String>,
     ) -> FuturesUnordered<BoxFuture<'static, ()>> {
-        let failure = failure.map(|text| {
-            reports.keys().fold(text, |text, (key, _)| {
-                text.replace(&format!(" `{}`", key.as_str()), "")
-            })
-        });
         let is_cut_short = failure.is_some() || reports.is_empty();
         self.plans.retain(|id, plan| {
             plan.unreached = if reports.contains_key(id) {

@@ -123,7 +123,9 @@ async fn a_result_that_changes_on_its_way_back_gets_a_warning() {
 /// The line of the log after the caller has hung up, with the spans around it.
 async fn line_after_hang_up(call: impl Future) -> String {
     let mut file = Arc::new(tempfile::tempfile().unwrap());
-    let subscriber = tracing_subscriber::fmt().with_writer(Arc::clone(&file));
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(Arc::clone(&file));
     let locks = LockManager::in_memory();
     let request = async {
         let call = locks.scope(call);
@@ -197,9 +199,14 @@ async fn an_error_of_the_standard_library_is_logged_even_if_the_attribute_cannot
             Ok(())
         })
     }
+    #[distributed_lock(key = "k", ttl = "1m", on_cancel = finish)]
+    async fn generic<E: From<LockError> + From<io::Error> + Send + 'static>() -> Result<(), E> {
+        Ok(decline().await?)
+    }
     let lock = |name| LockManager::in_memory().lock("k").name(name).ttl(TTL);
     for line in [
         line_after_hang_up(boxed()).await,
+        line_after_hang_up(generic::<io::Error>()).await,
         line_after_hang_up(lock("a").finish_on_cancel().run(|_| decline())).await,
         line_after_hang_up(lock("b").remember(HOUR).run(|_| decline())).await,
     ] {

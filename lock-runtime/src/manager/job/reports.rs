@@ -1,8 +1,12 @@
 //! What jobs report to the `repeat` around them. A guarded function hides this from its caller, so a task-local carries it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::Either;
+use tokio::sync::watch;
 
 use crate::acquire::ManagerInner;
 use crate::error::LockError;
@@ -15,6 +19,9 @@ use crate::quorum::{NotAcquired, Schedule};
 tokio::task_local! {
     static REPORTS: Arc<Reports>;
 }
+
+/// For how many invalid keys one `repeat` returns the error before it skips them.
+const MOST_INVALID_KEYS: usize = 4096;
 
 /// The key and the name of a job.
 pub(crate) type JobId = (LockKey, &'static str);
@@ -39,25 +46,48 @@ pub(crate) struct Report {
     pub(crate) acquired: Result<(Arc<LeaseInner>, Option<KeptRecord>), NotAcquired>,
 }
 
+/// The hashes of the invalid keys that the closure has used in all its calls.
+#[derive(Clone, Default)]
+pub(crate) struct InvalidKeys(Arc<Mutex<HashSet<u64>>>);
+
+impl InvalidKeys {
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
+    /// Returns whether the key is new.
+    fn add(&self, key: &LockKey) -> bool {
+        let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        keys.len() < MOST_INVALID_KEYS && keys.insert(key.digest())
+    }
+}
+
 /// The reports of one call of a closure.
 pub(crate) struct Reports {
     pauses: HashMap<JobId, Pause>,
     by_job: Mutex<HashMap<JobId, Report>>,
     invalid: OnceLock<LockError>,
+    invalid_keys: InvalidKeys,
+    /// Each task that may still report has a receiver.
+    tasks: watch::Sender<()>,
 }
 
 impl Reports {
     /// Runs the call. Returns its output, and the reports or the error of a job with invalid settings.
     pub(crate) async fn collect<T>(
         pauses: HashMap<JobId, Pause>,
+        invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
     ) -> Result<(T, HashMap<JobId, Report>), LockError> {
         let reports = Arc::new(Self {
             pauses,
             by_job: Mutex::default(),
             invalid: OnceLock::new(),
+            invalid_keys,
+            tasks: watch::Sender::new(()),
         });
         let output = REPORTS.scope(Arc::clone(&reports), call).await;
+        reports.tasks.closed().await;
         if let Some(error) = reports.invalid.get() {
             return Err(error.clone());
         }
@@ -74,6 +104,18 @@ impl Reports {
         REPORTS.try_with(Arc::clone).ok().filter(|_| !is_nested)
     }
 
+    /// Lets the jobs in a new task report to the `repeat` around this code. Its call only ends when that task has ended.
+    pub(crate) fn follow<F: Future>(task: F) -> impl Future<Output = F::Output> {
+        let Some(reports) = Self::current() else {
+            return Either::Left(task);
+        };
+        let running = reports.tasks.subscribe();
+        Either::Right(REPORTS.scope(reports, task).map(move |output| {
+            drop(running);
+            output
+        }))
+    }
+
     /// Refuses a job that cannot be repeated.
     pub(super) fn admit(
         &self,
@@ -87,6 +129,14 @@ impl Reports {
                 key: options.first_key(),
                 reason: "`repeat` cannot know the next `tick`; use `cron` or `every`".into(),
             },
+            // A key may come from data, so it does not end `repeat`.
+            Err(LockError::InvalidKey { key, reason }) => {
+                return Err(if self.invalid_keys.add(&key) {
+                    LockError::InvalidKey { key, reason }
+                } else {
+                    LockError::skipped_key(&key, &reason)
+                });
+            }
             Err(error) => error,
         };
         self.invalid.get_or_init(|| error.clone());

@@ -1,0 +1,69 @@
+//! Which parts of a key come from the arguments of the function.
+
+use proc_macro2::TokenStream;
+use syn::parse::ParseStream;
+use syn::{Expr, LitStr};
+
+use super::{CONVERSIONS, Key};
+
+/// Methods that add no braces to a text. A method of the user may add them on purpose.
+const EDITS: [&str; 5] = ["clone", "as_ref", "trim", "to_lowercase", "to_uppercase"];
+
+impl Key {
+    /// Returns the key with `*` for the text of each argument. `None`: a literal, a constant or a function makes the key.
+    pub(super) fn outline(&self) -> Option<String> {
+        match self {
+            Self::Text(_) => None,
+            Self::Format(literal, _) => Some(of_format(&literal.value())),
+            Self::Expr(value) => of_expression(value),
+        }
+    }
+}
+
+fn of_expression(value: &Expr) -> Option<String> {
+    match value {
+        Expr::Group(inner) => of_expression(&inner.expr),
+        Expr::Paren(inner) => of_expression(&inner.expr),
+        Expr::Reference(inner) => of_expression(&inner.expr),
+        Expr::Unary(inner) => of_expression(&inner.expr),
+        Expr::Index(inner) => of_expression(&inner.expr),
+        Expr::Field(field) => of_expression(&field.base),
+        Expr::MethodCall(call)
+            if CONVERSIONS
+                .iter()
+                .chain(&EDITS)
+                .any(|name| call.method == name) =>
+        {
+            of_expression(&call.receiver)
+        }
+        Expr::Path(path) => {
+            let name = path.path.get_ident()?.to_string();
+            let is_constant = name.starts_with(char::is_uppercase);
+            (!is_constant).then(|| "*".to_owned())
+        }
+        Expr::Macro(call) if call.mac.path.segments.last()?.ident == "format" => {
+            let literal = call.mac.parse_body_with(|input: ParseStream<'_>| {
+                let literal: LitStr = input.parse()?;
+                input.parse::<TokenStream>()?;
+                Ok(literal)
+            });
+            Some(of_format(&literal.ok()?.value()))
+        }
+        _ => None,
+    }
+}
+
+/// `format!` reports the mistakes of its string, so this does not look for them.
+fn of_format(format: &str) -> String {
+    let mut outline = String::new();
+    let mut characters = format.chars().peekable();
+    while let Some(character) = characters.next() {
+        if !matches!(character, '{' | '}') || characters.next_if_eq(&character).is_some() {
+            outline.push(character);
+        } else if character == '{' {
+            characters.find(|next| *next == '}');
+            outline.push('*');
+        }
+    }
+    outline
+}

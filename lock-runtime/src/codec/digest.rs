@@ -1,0 +1,195 @@
+//! A hash of all that a value shows to serde. Unlike JSON, it has the names of types, and each `Some`.
+//!
+//! The hashes of the parts are added, so the order of a set or a map does not matter.
+
+use std::fmt::Error;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+
+use serde::Serialize;
+use serde::ser::{
+    SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
+    SerializeTupleStruct, SerializeTupleVariant, Serializer,
+};
+
+type Result<T = u64> = std::result::Result<T, Error>;
+
+pub(super) fn digest(value: &(impl Serialize + ?Sized)) -> Result {
+    value.serialize(Digest)
+}
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+struct Digest;
+
+/// The digest of a value with several parts.
+struct Sum {
+    sum: u64,
+    /// The last key of a map.
+    key: u64,
+}
+
+impl Sum {
+    fn new(kind: impl Hash) -> Self {
+        Self {
+            sum: hash(kind),
+            key: 0,
+        }
+    }
+
+    fn add(&mut self, label: impl Hash, part: &(impl Serialize + ?Sized)) -> Result<()> {
+        self.sum = self.sum.wrapping_add(hash((label, digest(part)?)));
+        Ok(())
+    }
+}
+
+macro_rules! simple_values {
+    ($($method:ident($type:ty)),+) => {$(
+        fn $method(self, value: $type) -> Result {
+            Ok(hash((stringify!($type), value)))
+        }
+    )+};
+}
+
+impl Serializer for Digest {
+    type Ok = u64;
+    type Error = Error;
+    type SerializeSeq = Sum;
+    type SerializeTuple = Sum;
+    type SerializeTupleStruct = Sum;
+    type SerializeTupleVariant = Sum;
+    type SerializeMap = Sum;
+    type SerializeStruct = Sum;
+    type SerializeStructVariant = Sum;
+
+    simple_values! {
+        serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64), serialize_i128(i128),
+        serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64), serialize_u128(u128),
+        serialize_bool(bool), serialize_char(char), serialize_str(&str), serialize_bytes(&[u8]),
+        serialize_unit_struct(&'static str)
+    }
+
+    fn serialize_f32(self, value: f32) -> Result {
+        Ok(hash(("f32", value.to_bits())))
+    }
+
+    fn serialize_f64(self, value: f64) -> Result {
+        Ok(hash(("f64", value.to_bits())))
+    }
+
+    fn serialize_unit(self) -> Result {
+        Ok(hash("()"))
+    }
+
+    fn serialize_none(self) -> Result {
+        Ok(hash("None"))
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        self.serialize_newtype_struct("Some", value)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result {
+        Ok(hash((name, digest(value)?)))
+    }
+
+    fn serialize_unit_variant(self, name: &'static str, index: u32, _: &'static str) -> Result {
+        Ok(hash((name, index)))
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        index: u32,
+        _: &'static str,
+        value: &T,
+    ) -> Result {
+        Ok(hash((name, index, digest(value)?)))
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Sum> {
+        Ok(Sum::new("[]"))
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Sum> {
+        Ok(Sum::new("(,)"))
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Sum> {
+        Ok(Sum::new("{}"))
+    }
+
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Sum> {
+        Ok(Sum::new(name))
+    }
+
+    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Sum> {
+        Ok(Sum::new(name))
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        name: &'static str,
+        index: u32,
+        _: &'static str,
+        _: usize,
+    ) -> Result<Sum> {
+        Ok(Sum::new((name, index)))
+    }
+
+    fn serialize_struct_variant(
+        self,
+        name: &'static str,
+        index: u32,
+        _: &'static str,
+        _: usize,
+    ) -> Result<Sum> {
+        Ok(Sum::new((name, index)))
+    }
+}
+
+macro_rules! parts {
+    ($($trait:ident::$method:ident($($field:ident)?)),+) => {$(
+        impl $trait for Sum {
+            type Ok = u64;
+            type Error = Error;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($field: &'static str,)? value: &T) -> Result<()> {
+                self.add(($($field,)?), value)
+            }
+
+            fn end(self) -> Result {
+                Ok(self.sum)
+            }
+        }
+    )+};
+}
+
+parts! {
+    SerializeSeq::serialize_element(), SerializeTuple::serialize_element(),
+    SerializeTupleStruct::serialize_field(), SerializeTupleVariant::serialize_field(),
+    SerializeStruct::serialize_field(field), SerializeStructVariant::serialize_field(field)
+}
+
+impl SerializeMap for Sum {
+    type Ok = u64;
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+        self.key = digest(key)?;
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.add(self.key, value)
+    }
+
+    fn end(self) -> Result {
+        Ok(self.sum)
+    }
+}
