@@ -113,6 +113,12 @@ impl Run {
     async fn repeat(self) -> Result<(), Exit> {
         // Otherwise, a typing mistake would only show at the first due time.
         gate::find(&self.options.command[0])?;
+        // `repeat` only logs an invalid key.
+        for key in &self.options.key {
+            if let Err(error @ LockError::InvalidKey { .. }) = self.locks.inspect(key).await {
+                return Err(error.into());
+            }
+        }
         let (locks, attempts) = (self.locks.clone(), self.options.attempts);
         let run = Arc::new(self);
         let mut repeat = locks.repeat(move || {

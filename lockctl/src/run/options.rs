@@ -30,7 +30,7 @@ The exit status is that of the command, or:
 pub(crate) struct Options {
     /// What to lock. Repeat the flag for several locks
     #[arg(long, required = true)]
-    key: Vec<String>,
+    pub(super) key: Vec<String>,
     /// If lockctl dies, the lock is free within this time. It does not limit the command
     #[arg(long, value_name = "TIME", value_parser = duration)]
     ttl: Duration,

@@ -42,6 +42,11 @@ fn bad_input_gets_one_sentence_and_its_status() {
             "time zone",
         ),
         ("$RUN --key '' -- echo ran", 64, "it is empty"),
+        (
+            "lockctl run --key '' --ttl 9s --every 1h --repeat -- echo ran",
+            64,
+            "it is empty",
+        ),
         ("LOCK_NODES= $RUN -- echo ran", 64, "LOCK_NODES"),
         (
             "LOCK_NODES=nonsense lockctl check",
