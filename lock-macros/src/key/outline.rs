@@ -2,12 +2,26 @@
 
 use proc_macro2::TokenStream;
 use syn::parse::ParseStream;
-use syn::{Expr, LitStr};
+use syn::{Expr, ExprLit, Lit, LitStr};
 
 use super::{CONVERSIONS, Key};
 
 /// Methods that add no braces to a text. A method of the user may add them on purpose.
-const EDITS: [&str; 5] = ["clone", "as_ref", "trim", "to_lowercase", "to_uppercase"];
+const EDITS: [&str; 13] = [
+    "clone",
+    "cloned",
+    "as_ref",
+    "as_deref",
+    "trim",
+    "to_lowercase",
+    "to_uppercase",
+    "to_ascii_lowercase",
+    "to_ascii_uppercase",
+    "expect",
+    "unwrap",
+    "unwrap_or",
+    "unwrap_or_default",
+];
 
 impl Key {
     /// Returns the key with `*` for the text of each argument. `None`: a literal, a constant or a function makes the key.
@@ -27,6 +41,17 @@ fn of_expression(value: &Expr) -> Option<String> {
         Expr::Reference(inner) => of_expression(&inner.expr),
         Expr::Unary(inner) => of_expression(&inner.expr),
         Expr::Index(inner) => of_expression(&inner.expr),
+        Expr::Try(inner) => of_expression(&inner.expr),
+        Expr::Binary(sum) => Some(of_part(&sum.left)? + &of_part(&sum.right)?),
+        Expr::Call(call) if is_from(&call.func) => of_expression(call.args.first()?),
+        Expr::MethodCall(call) if call.method == "join" || call.method == "concat" => {
+            let separator = call.args.first().map_or(Some(String::new()), of_part)?;
+            let Expr::Array(parts) = &*call.receiver else {
+                return of_expression(&call.receiver);
+            };
+            let parts: Option<Vec<_>> = parts.elems.iter().map(of_part).collect();
+            Some(parts?.join(&separator))
+        }
         Expr::Field(field) => of_expression(&field.base),
         Expr::MethodCall(call)
             if CONVERSIONS
@@ -51,6 +76,29 @@ fn of_expression(value: &Expr) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// One of several texts that are joined.
+fn of_part(part: &Expr) -> Option<String> {
+    match part {
+        Expr::Lit(ExprLit {
+            lit: Lit::Str(text),
+            ..
+        }) => Some(text.value()),
+        part => of_expression(part),
+    }
+}
+
+/// Whether the function is `String::from` or `LockKey::from`.
+fn is_from(function: &Expr) -> bool {
+    let Expr::Path(function) = function else {
+        return false;
+    };
+    let mut names = function.path.segments.iter().rev().map(|name| &name.ident);
+    names.next().is_some_and(|name| name == "from")
+        && names
+            .next()
+            .is_some_and(|name| name == "String" || name == "LockKey")
 }
 
 /// `format!` reports the mistakes of its string, so this does not look for them.

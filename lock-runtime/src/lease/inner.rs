@@ -74,7 +74,7 @@ impl LeaseInner {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
             let left = expiry.remaining(acquired);
             let busy = LockError::busy(permit.key(), left, Vec::new());
-            permit.record_lease(&expiry, options.remember.is_some(), &busy);
+            permit.record_lease(&expiry, &busy);
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.token());
         let fence = fences.max().filter(|_| options.fenced);

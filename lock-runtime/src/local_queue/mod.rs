@@ -58,7 +58,7 @@ struct KeyQueue {
     waiters: Waiters,
     /// The lease of the caller with the permit.
     lease: Option<Arc<Expiry>>,
-    /// That lease is for a function with `remember`.
+    /// The caller with the permit has `remember`.
     remembers: bool,
     /// Why its last attempt failed.
     error: Option<LockError>,
@@ -76,6 +76,12 @@ pub(crate) struct Needs {
     /// Callers that look for the same record share it.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
+}
+
+impl Needs {
+    fn remembers(&self) -> bool {
+        matches!(self.lookup, Some(Lookup::Result(_)))
+    }
 }
 
 /// Until when a caller waits.
@@ -125,6 +131,13 @@ impl Keys {
 }
 
 impl KeyQueue {
+    /// Takes the caller that gets the permit next.
+    fn take_next(&mut self) -> Option<Waiter> {
+        let next = self.waiters.take_next()?;
+        self.remembers = next.needs.remembers();
+        Some(next)
+    }
+
     /// Why the caller with the permit has the lock, or has not got it.
     fn error(&self, key: &LockKey, now: Instant) -> Option<LockError> {
         let left = self.lease.as_ref().map(|lease| lease.remaining(now));
@@ -172,7 +185,11 @@ impl LocalQueue {
         keys.last += 1;
         let number = keys.last;
         let Some(queue) = keys.queues.get_mut(key) else {
-            keys.queues.insert(key.clone(), KeyQueue::default());
+            let queue = KeyQueue {
+                remembers: needs.remembers(),
+                ..KeyQueue::default()
+            };
+            keys.queues.insert(key.clone(), queue);
             return Ok(QueuePermit::new(self, key));
         };
 
@@ -189,11 +206,13 @@ impl LocalQueue {
         }))
     }
 
-    /// Whether a caller of this process holds the lock, and has not looked for a stored result.
+    /// Whether a caller of this process holds the lock or has found it busy, and does not look for a stored result.
     pub(crate) fn may_hide_result(&self, key: &LockKey) -> bool {
         let keys = self.keys();
         let queue = keys.queues.get(key);
-        queue.is_some_and(|queue| queue.lease.is_some() && !queue.remembers)
+        queue.is_some_and(|queue| {
+            !queue.remembers && (queue.lease.is_some() || queue.error.is_some())
+        })
     }
 
     /// These callers get no lock any more.

@@ -65,10 +65,10 @@ impl QueuePermit {
     }
 
     /// The caller with the permit has the lock now.
-    pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, remembers: bool, error: &LockError) {
+    pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, error: &LockError) {
         self.answer(error, |queue| {
             queue.lease = Some(Arc::clone(lease));
-            queue.remembers = remembers;
+
             queue.error = None;
         });
     }
@@ -120,7 +120,7 @@ impl QueuePermit {
         self.with_queue(|queue| {
             queue.waiters.next_needs().filter(fits)?;
             queue.lease = None;
-            queue.waiters.take_next()
+            queue.take_next()
         })
     }
 }
@@ -133,7 +133,7 @@ impl Drop for QueuePermit {
             let next = waiters.and_then(|queue| {
                 queue.lease = None;
                 queue.waits_for = None;
-                queue.waiters.take_next()
+                queue.take_next()
             });
             let Some(waiter) = next else {
                 let unused = keys.queues.remove(&self.key);

@@ -69,7 +69,7 @@ impl Site {
 fn record_lease(permit: &QueuePermit, left: Duration) {
     let now = time::now().into_std();
     let lease = Arc::new(Expiry::new(now, now + left, None));
-    permit.record_lease(&lease, false, &busy(left));
+    permit.record_lease(&lease, &busy(left));
 }
 
 fn busy(left: Duration) -> LockError {

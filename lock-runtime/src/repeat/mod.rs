@@ -161,7 +161,8 @@ impl Repeating {
             let called = AssertUnwindSafe(async { call().await.failure() }).catch_unwind();
             let invalid_before = self.invalid_keys.count();
             let (output, reports) =
-                Reports::collect(pauses, self.invalid_keys.clone(), called).await?;
+                Reports::collect(&self.locks.inner, pauses, self.invalid_keys.clone(), called)
+                    .await?;
             let failure = output
                 .unwrap_or_else(|panic| Some(panic_text(&*panic)))
                 .map(|text| without_keys(&text, reports.keys().map(|(key, _)| key)));

@@ -62,8 +62,13 @@ pub(super) async fn run(
     if had_terminal {
         // A pager may have been stopped just now, because it did not have the terminal.
         signal_own_group(Signal::SIGCONT);
-        // Only the command has got Ctrl-C. If it handles the signal, it usually exits with the same status.
-        if code == status_after(Signal::SIGINT) && signals.check().is_ok() {
+        // Only the command has got Ctrl-C. If it handles the signal, it usually exits with the same status. A single run
+        // only passes that status on, because the script around it may continue.
+        let is_killed = status.terminating_signal().is_some();
+        if code == status_after(Signal::SIGINT)
+            && (is_killed || options.repeat)
+            && signals.check().is_ok()
+        {
             signals.receive(Signal::SIGINT);
             signal_own_group(Signal::SIGINT);
         }

@@ -50,6 +50,17 @@ async fn ctrl_c_ends_the_script_and_releases_the_lock() {
 }
 
 #[tokio::test]
+async fn a_command_that_exits_with_130_does_not_end_the_script() {
+    let site = Site::start(1);
+    let line = r#"exec bash -c '$RUN -- sh -c "$ASK; exit 130"; echo continued-$?'"#;
+    let mut terminal = terminal(&site, line);
+    see(&mut terminal, "asking").await;
+    terminal.write_line("it");
+    see(&mut terminal, "continued-130").await;
+    assert_end(&mut terminal, 0).await;
+}
+
+#[tokio::test]
 async fn ctrl_z_returns_to_the_shell_and_fg_continues() {
     let site = Site::start(1);
     let mut terminal = terminal(&site, "exec bash --norc --noediting -i");

@@ -112,3 +112,18 @@ async fn braces_from_the_code_keep_their_stored_values_and_get_one_warning() {
     assert_eq!(locks.scope(calls).await.map(Result::unwrap), [1; 5]);
     assert_eq!(warnings(), 2);
 }
+
+#[tokio::test]
+async fn arguments_in_common_expressions_cannot_add_braces() {
+    macro_rules! refused {
+        ($a:ident, $b:ident: $($key:expr),+) => {$({
+            #[distributed_lock(key = $key, ttl = "1m", remember = "1h")]
+            async fn pay($a: &'static str, $b: &'static str) -> Result<(), LockError> {
+                Ok(())
+            }
+            let paid = LockManager::in_memory().scope(pay("{alice", "k1}")).await;
+            assert!(matches!(paid, Err(LockError::InvalidKey { .. })), stringify!($key));
+        })+};
+    }
+    refused!(a, b: a.to_owned() + ":" + b, [a, b].join(":"), [a, ":", b].concat(), String::from(a).to_ascii_lowercase() + b);
+}

@@ -38,6 +38,19 @@ async fn attempts_count_if_the_job_begins_after_the_closure_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_that_hangs_does_not_stop_the_jobs() {
+    #[distributed_lock(key = "hangs", ttl = "30s", on_cancel = finish)]
+    async fn hangs() -> anyhow::Result<()> {
+        std::future::pending().await
+    }
+    spawn(pod().repeat(|| async {
+        drop(timeout(SECOND, hangs()).await);
+        failing().await
+    }));
+    assert_three_attempts().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn attempts_count_inside_a_function_with_remember() {
     #[distributed_lock(key = "remembered", ttl = "30s", remember = "1h")]
     async fn remembers() -> anyhow::Result<()> {

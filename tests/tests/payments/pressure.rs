@@ -190,3 +190,15 @@ async fn finished_payments_do_not_wait_behind_new_calls() {
         call.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_plain_waiter_in_this_process_does_not_hide_the_result() {
+    let fleet = Fleet::start(1);
+    let (locks, other) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    pay(&locks, "k", DEADLINE, "first").await.unwrap();
+    let _held = other.lock("k").ttl(TTL).acquire().await.unwrap();
+    let _waiter = tokio::spawn(locks.lock("k").ttl(TTL).wait_forever().acquire());
+    eventually(DEADLINE, "it waits", || fleet.nodes_with_waiters() == 1).await;
+    let retry = pay(&locks, "k", Duration::ZERO, "again").await;
+    assert_eq!(retry.unwrap(), "first");
+}

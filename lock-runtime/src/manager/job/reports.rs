@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::acquire::ManagerInner;
 use crate::error::LockError;
@@ -22,6 +23,9 @@ tokio::task_local! {
 
 /// For how many invalid keys one `repeat` returns the error before it skips them.
 const MOST_INVALID_KEYS: usize = 4096;
+
+/// How long a call waits for tasks that its closure has given up, because they may still reach a job.
+const LATE_TASKS: Duration = Duration::from_secs(10);
 
 /// The key and the name of a job.
 pub(crate) type JobId = (LockKey, &'static str);
@@ -75,6 +79,7 @@ pub(crate) struct Reports {
 impl Reports {
     /// Runs the call. Returns its output, and the reports or the error of a job with invalid settings.
     pub(crate) async fn collect<T>(
+        manager: &ManagerInner,
         pauses: HashMap<JobId, Pause>,
         invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
@@ -87,7 +92,8 @@ impl Reports {
             tasks: watch::Sender::new(()),
         });
         let output = REPORTS.scope(Arc::clone(&reports), call).await;
-        reports.tasks.closed().await;
+        let tasks = async { drop(timeout(LATE_TASKS, reports.tasks.closed()).await) };
+        manager.pause(tasks).await?;
         if let Some(error) = reports.invalid.get() {
             return Err(error.clone());
         }
@@ -104,7 +110,7 @@ impl Reports {
         REPORTS.try_with(Arc::clone).ok().filter(|_| !is_nested)
     }
 
-    /// Lets the jobs in a new task report to the `repeat` around this code. Its call only ends when that task has ended.
+    /// Lets the jobs in a new task report to the `repeat` around this code.
     pub(crate) fn follow<F: Future>(task: F) -> impl Future<Output = F::Output> {
         let Some(reports) = Self::current() else {
             return Either::Left(task);
