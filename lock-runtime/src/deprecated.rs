@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::admin::check::{Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 use crate::admin::{ForceRelease, Inspection, LockStatus, NodeInspection, NodeRelease};
-use crate::check::{Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 use crate::config::LockManagerBuilder;
 use crate::error::{NodeVote, Vote};
 use crate::manager::ShutdownReport;

@@ -12,7 +12,7 @@ use crate::key::LockKey;
 use crate::lease::Lease;
 use crate::manager::{LockManager, LockRequest};
 use crate::quorum::Origin;
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// The pauses in an outage, and after a lost lock.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));

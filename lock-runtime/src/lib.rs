@@ -60,19 +60,20 @@
 #[doc = include_str!("attribute.md")]
 pub use lock_macros::distributed_lock;
 
+pub use admin::check::{
+    DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity,
+};
 pub use admin::{
     ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, StoredResult,
 };
-pub use check::{DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 pub use config::{LockManagerBuilder, NodeSpec, memory};
-#[cfg(feature = "cron")]
-pub use cron::{Cron, CronError, ToCron};
 #[expect(deprecated)]
 pub use deprecated::{Holding, Shutdown, Verdict};
 pub use error::{AlreadyInstalled, ConfigError, LastRun, LockError, NodeVote, ReleaseError, Vote};
-#[cfg(feature = "remember")]
-pub use guard::remember::{Remember, Remembered, Stop};
 pub use guard::{Finish, assert_held};
+#[cfg(feature = "cron")]
+pub use jobs::cron::{Cron, CronError, ToCron};
+pub use jobs::repeat::{Repeat, Repeatable};
 pub use key::LockKey;
 pub use lead::{Lead, Term};
 pub use lease::Lease;
@@ -83,7 +84,8 @@ pub use node::redis::credentials::Credentials;
 pub use node::redis::tls::Tls;
 pub use options::OnLost;
 pub use quorum::Tick;
-pub use repeat::{Repeat, Repeatable};
+#[cfg(feature = "remember")]
+pub use remember::{Remember, Remembered, Stop};
 pub use telemetry::Stats;
 pub use token::LockOwner;
 /// The version of rustls that [`Tls::rustls_config`] takes.
@@ -92,21 +94,11 @@ pub use tokio_rustls::rustls;
 
 mod acquire;
 mod admin;
-mod check;
-#[cfg(feature = "remember")]
-mod codec;
 mod config;
-#[cfg(feature = "cron")]
-mod cron;
 mod deprecated;
 mod error;
-/// Only for the code that the attribute generates. It is not in `__private`, because compiler messages show its path.
-#[doc(hidden)]
-pub mod fallback;
-mod fmt;
 mod guard;
-#[cfg(feature = "axum")]
-mod http;
+mod jobs;
 mod key;
 mod lead;
 mod lease;
@@ -115,16 +107,22 @@ mod manager;
 mod node;
 mod options;
 mod quorum;
-mod random;
-mod repeat;
+#[cfg(feature = "remember")]
+mod remember;
 mod runtime;
 #[cfg(test)]
 mod simulation;
 mod telemetry;
-mod time;
-mod timetable;
 mod token;
-mod wall_clock;
+mod util;
+
+/// Only for the code that the attribute generates. It is not in `__private`, because compiler messages show its path.
+#[doc(hidden)]
+pub mod fallback {
+    pub use crate::guard::fallback::*;
+    #[cfg(feature = "remember")]
+    pub use crate::remember::codec::{Codec, Storable};
+}
 
 /// Only for the code that the attribute generates, and for our tests. It may change in any release.
 #[doc(hidden)]

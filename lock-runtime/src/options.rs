@@ -6,13 +6,13 @@ use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
 
 use crate::error::LockError;
+use crate::jobs::timetable::Timetable;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::Needs;
 use crate::node::{Lookup, Recall};
 use crate::quorum::rules::validity;
 use crate::quorum::{Origin, Schedule, Tick};
 use crate::telemetry::SETTING_LINES;
-use crate::timetable::Timetable;
 
 /// See the [module](self).
 #[derive(Clone, Debug)]

@@ -19,7 +19,7 @@ use tokio::runtime::{Builder, Handle, Id};
 use tokio::sync::oneshot;
 
 use crate::telemetry::never_report_here;
-use crate::time;
+use crate::util::time;
 
 /// See the [module](self).
 #[derive(Debug)]

@@ -23,7 +23,7 @@ impl Tokens {
         let mut random = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if random.is_empty() {
             let mut bytes = [0; Self::BYTES];
-            crate::random::fill(&mut bytes)?;
+            crate::util::random::fill(&mut bytes)?;
             random.extend_from_slice(&bytes);
         }
         let mut drawn = [0; 16];

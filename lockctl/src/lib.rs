@@ -2,10 +2,11 @@
 
 mod admin;
 mod cli;
-pub mod examples;
 mod exit;
+pub mod old_examples;
 #[cfg(unix)]
 mod run;
 mod settings;
 
 pub use cli::main;
+pub use old_examples as examples;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use crate::key::LockKey;
 use crate::node::{WaiterId, Watch};
 use crate::quorum::Quorum;
-use crate::time::{Backoff, between, random};
+use crate::util::time::{Backoff, between, random};
 
 /// The pause between two attempts if no node reports the release.
 const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));

@@ -11,7 +11,7 @@ use super::release_watch::new_waiter;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::quorum::Origin;
-use crate::time::between;
+use crate::util::time::between;
 
 /// The pause between two looks if the node does not report a release.
 const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));

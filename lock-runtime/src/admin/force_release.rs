@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::fmt::{Rounded, Table, Visible};
 use crate::key::LockKey;
 use crate::node::NodeError;
 use crate::quorum::force_release::Taken;
 use crate::token::LockOwner;
+use crate::util::fmt::{Rounded, Table, Visible};
 
 /// The result of [`LockManager::force_release`](crate::LockManager::force_release). Print it for a table. The text can
 /// change in any release.

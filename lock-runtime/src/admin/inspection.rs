@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::LastRun;
-use crate::fmt::{Long, Rounded, Table, Visible};
 use crate::key::LockKey;
 use crate::node::{Holder, KeptResult, KeyState, Kind, NodeError, latest};
 use crate::token::LockOwner;
+use crate::util::fmt::{Long, Rounded, Table, Visible};
 
 /// The result of [`LockManager::inspect`](crate::LockManager::inspect). Print it for a table. The text can change in
 /// any release.

@@ -11,11 +11,11 @@ use tokio::sync::oneshot;
 
 use super::inspection::{Inspection, LockStatus, left};
 use crate::error::{LockError, NodeVote};
-use crate::fmt::{Escaped, Table};
 use crate::key::LockKey;
 use crate::node::{Deadline, KeyState, NodeError, Scan};
 use crate::quorum::Quorum;
 use crate::token::LockOwner;
+use crate::util::fmt::{Escaped, Table};
 
 /// Ends the search on a server whose cursor never ends.
 const LONGEST_SCAN: Duration = Duration::from_secs(600);

@@ -1,5 +1,6 @@
 //! The tools for operators: list locks, show a holder, and take a lock from it.
 
+pub(crate) mod check;
 mod force_release;
 mod inspection;
 mod listing;

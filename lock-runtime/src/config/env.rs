@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use super::LockManagerBuilder;
-use super::saved::{self, leftover, unwrapped};
+use super::mistakes;
+use super::mistakes::{leftover, unwrapped};
 use crate::error::ConfigError;
 
 impl LockManagerBuilder {
@@ -46,7 +47,7 @@ impl LockManagerBuilder {
         let nodes = text("LOCK_NODES")?;
         let mut builder = Self::new().nodes(&nodes);
         builder.nodes_from_env = builder.nodes.len();
-        builder.nodes_have_placeholder = saved::has_bracketed_variable(&nodes);
+        builder.nodes_have_placeholder = mistakes::has_bracketed_variable(&nodes);
         builder.prefix = text("LOCK_PREFIX")?;
         builder.is_prefix_from_env = true;
         builder.holder_label = label(&text("LOCK_HOLDER")?);
@@ -61,7 +62,7 @@ impl LockManagerBuilder {
             return Ok(());
         };
         if !self.is_prefix_from_env {
-            saved::warn("prefix", cause);
+            mistakes::warn("prefix", cause);
             return Ok(());
         }
         // Another line of the file may have become a part of the value, with its password.
@@ -87,7 +88,7 @@ fn invalid(name: &'static str, reason: String) -> ConfigError {
 fn label(value: &str) -> Option<String> {
     let label = unwrapped(value);
     if let Some(cause) = leftover(label) {
-        saved::warn("LOCK_HOLDER", cause);
+        mistakes::warn("LOCK_HOLDER", cause);
     }
     (!label.is_empty()).then(|| label.to_owned())
 }

@@ -3,9 +3,9 @@
 mod characters;
 mod env;
 mod json_list;
+mod mistakes;
 mod node_spec;
 mod node_url;
-mod saved;
 mod tls;
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::node::redis::{Drivers, NodeServers, RedisNode, ServerConfig, ServerId
 use crate::quorum::{Fences, MAX_RESULT_SIZE, Quorum, longest_attempt};
 use crate::runtime::Runtime;
 use crate::telemetry::NodeMeter;
-use crate::wall_clock::WallClock;
+use crate::util::wall_clock::WallClock;
 
 pub use node_spec::{NodeSpec, memory};
 
@@ -155,7 +155,7 @@ impl LockManagerBuilder {
         let count = self.nodes.len();
         let read = read_all(self.nodes, self.nodes_from_env)?;
         if self.nodes_have_placeholder {
-            saved::warn("LOCK_NODES", saved::TEMPLATE);
+            mistakes::warn("LOCK_NODES", mistakes::TEMPLATE);
         }
         if count.is_multiple_of(2) {
             tracing::warn!(

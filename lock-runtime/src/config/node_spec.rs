@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::json_list;
+use super::mistakes::unwrapped;
 use super::node_url::{NodeUrl, read_with, without_login};
-use super::saved::unwrapped;
 use super::tls::Connectors;
 use crate::error::ConfigError;
 use crate::node::MemoryNode;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisConnectionInfo};
 
-use super::saved::{COMMENT, leftover};
+use super::mistakes::{COMMENT, leftover};
 use crate::node::redis::credentials::Source;
 use crate::node::redis::tls::Connector;
 use crate::node::redis::{Address, Place, Sentinels};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::fmt::{Long, Utc};
 use crate::token::LockOwner;
+use crate::util::fmt::{Long, Utc};
 
 /// The last successful run of a job with `cron`, `every` or `tick`.
 #[derive(Clone, Debug, PartialEq, Eq)]

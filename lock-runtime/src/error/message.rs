@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::{AlreadyInstalled, ConfigError, Listed, LockError, ReleaseError};
-use crate::fmt::{Long, Rounded, Visible};
 use crate::key::LockKey;
+use crate::util::fmt::{Long, Rounded, Visible};
 
 impl LockError {
     fn describe(&self, f: &mut fmt::Formatter<'_>, key: Option<&LockKey>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::fmt::Rounded;
+use crate::util::fmt::Rounded;
 
 /// The answer of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use super::fallback::JobResult;
 use super::{Guard, running_lease};
 use crate::error::LockError;
-use crate::fallback::JobResult;
 use crate::lease::Lease;
 use crate::manager::{LockRequest, Once};
 

@@ -12,11 +12,11 @@ use futures_util::future::{Either, join_all, select};
 use tracing::instrument::WithSubscriber;
 use tracing::{Dispatch, Instrument, Span, dispatcher};
 
+use super::fallback::Fallible;
 use super::{Guard, Guarded, running_lease};
 use crate::error::{LockError, panic_text, without_keys};
-use crate::fallback::Fallible;
+use crate::jobs::reports::Reports;
 use crate::lease::{Lease, current};
-use crate::manager::job::reports::Reports;
 use crate::manager::{LockRequest, Once, scoped};
 use crate::telemetry::{CALL_LINES, Cancellation};
 
@@ -109,7 +109,7 @@ impl Guard {
         outcome
     }
 
-    pub(super) async fn in_task<T, W>(
+    pub(crate) async fn in_task<T, W>(
         mut self,
         work: impl FnOnce(Self) -> W,
         is_success: fn(&T) -> bool,

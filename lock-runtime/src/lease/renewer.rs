@@ -25,7 +25,7 @@ use super::LeaseInner;
 use super::pacing::Pacing;
 use crate::runtime::Runtime;
 use crate::telemetry::Loss;
-use crate::time::between;
+use crate::util::time::between;
 
 /// How many leases the task takes or finishes before the connections get their turn.
 const TURN: usize = 256;

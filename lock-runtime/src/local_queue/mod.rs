@@ -279,7 +279,7 @@ impl Place {
     /// The error of a caller whose time is over. If it is not known yet, it is sent later.
     fn error(&self) -> Option<LockError> {
         let mut keys = self.queue.keys();
-        let error = keys.error(&self.key, crate::time::now().into_std());
+        let error = keys.error(&self.key, crate::util::time::now().into_std());
         let queue = keys.queues.get_mut(&self.key)?;
         queue.waiters.set_overdue(self.number);
         error

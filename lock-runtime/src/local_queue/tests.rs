@@ -13,7 +13,7 @@ use crate::key::LockKey;
 use crate::node::{Kept, KeptResult, Lookup, Recall};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{NotAcquired, Origin};
-use crate::time;
+use crate::util::time;
 
 const NEEDS: Needs = Needs {
     ttl: Duration::from_secs(8),

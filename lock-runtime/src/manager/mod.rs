@@ -1,10 +1,8 @@
 //! The manager: the handle to the nodes that a process keeps.
 
-#[cfg(feature = "cron")]
-mod cron;
 mod installed;
-pub(crate) mod job;
 mod request;
+mod shared_keys;
 mod shutdown;
 
 use std::fmt;
@@ -12,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::acquire::ManagerInner;
+use crate::admin::check::{Report, check};
 use crate::admin::{self, Clear, ForceRelease, Inspection, Listing};
-use crate::check::{Report, check};
 use crate::config::{DEFAULT_MAX_TTL, DEFAULT_NODE_TIMEOUT, LockManagerBuilder};
 use crate::error::{ConfigError, LockError};
 use crate::key::LockKey;
@@ -21,7 +19,7 @@ use crate::node::{MemoryNode, Node};
 use crate::quorum::{Fences, Quorum};
 use crate::runtime::Runtime;
 use crate::telemetry::Stats;
-use crate::wall_clock::WallClock;
+use crate::util::wall_clock::WallClock;
 
 pub(crate) use installed::scoped;
 pub use installed::{install, installed};

@@ -1,14 +1,14 @@
 //! A request for a lock: its options, and the call.
 
-mod shared_keys;
-
+use super::shared_keys;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{LockManager, job};
+use super::LockManager;
 use crate::acquire::ManagerInner;
 use crate::error::{LockError, Redacted};
+use crate::jobs::call;
 use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, current};
 use crate::options::{LockOptions, OnLost};
@@ -239,7 +239,7 @@ async fn acquire(
         _ => {}
     }
     let lease = match check(manager, options.clone()) {
-        checked if is_job => Box::pin(job::acquire(manager, checked, &metrics, attempts)).await,
+        checked if is_job => Box::pin(call::acquire(manager, checked, &metrics, attempts)).await,
         Ok(options) => manager.acquire(options, &metrics, attempts).await,
         Err(error) => Err(error.into()),
     };

@@ -1,18 +1,12 @@
 //! What the quorum asks of one node. [`quorum`](crate::quorum) knows this trait and nothing about Redis.
 
 pub(crate) mod connect_error;
-pub(crate) mod diagnostics;
-mod kept;
-pub(crate) mod keys;
 mod memory;
-mod packed;
-mod record;
 pub(crate) mod redis;
-mod refusal;
 mod reply;
 mod request;
-mod result;
 mod scan;
+mod stored;
 pub(crate) mod watch;
 
 use std::collections::BTreeSet;
@@ -26,21 +20,21 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::Vote;
-use crate::time;
-use diagnostics::{Found, Server};
+use crate::util::time;
+use redis::admin::facts::{Found, Server};
 
 pub(crate) use crate::telemetry::Failure;
 pub(crate) use crate::token::{LockOwner, Token, Tokens};
-pub(crate) use kept::{Kept, Lookup};
 pub(crate) use memory::MemoryNode;
-pub(crate) use record::{
-    Counts, EARLY, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
-};
-pub(crate) use refusal::{Refusal, RefusalKind};
+pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request};
-pub(crate) use result::{Content, KeptResult, Kind, Recall, ResultLimit};
 pub(crate) use scan::Scan;
+pub(crate) use stored::record::{
+    Counts, EARLY, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
+};
+pub(crate) use stored::result::{Content, KeptResult, Kind, Recall, ResultLimit};
+pub(crate) use stored::{Kept, Lookup};
 pub(crate) use watch::Watch;
 
 /// How long calls wait for the first connections, counted from the start of the manager.

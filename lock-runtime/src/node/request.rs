@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::packed::Packed;
-use super::{Deadline, Kept, LockOwner, Lookup, NodeError, ResultLimit, Token, keys};
+use super::redis::commands::encoder::Packed;
+use super::redis::keys;
+use super::{Deadline, Kept, LockOwner, Lookup, NodeError, ResultLimit, Token};
 
 /// One try to get a lock, and then the lock. All its requests share this.
 #[derive(Debug)]

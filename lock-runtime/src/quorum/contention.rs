@@ -28,7 +28,7 @@ use super::round::Round;
 use super::rules::votes::{Decision, majority};
 use super::{NotAcquired, Quorum, Wanted};
 use crate::node::Answer;
-use crate::time::between;
+use crate::util::time::between;
 
 /// A split vote is settled within this many times `node_timeout`.
 pub(super) const PATIENCE: u32 = 3;

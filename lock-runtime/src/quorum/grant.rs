@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::release::success::Success;
 use super::release::{Release, Releasing};
 use super::renewal::Renewal;
-use super::room::Reservation;
 use super::rules::fence::Block;
 use super::rules::validity;
-use super::success::Success;
+use super::stored::reserved_memory::Reservation;
 use super::{Quorum, Wanted};
 use crate::key::LockKey;
 use crate::node::{Fence, Kept, KeptRecord, KeptResult, Ownership, Token};

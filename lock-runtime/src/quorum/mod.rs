@@ -14,20 +14,16 @@ pub(crate) mod expiry;
 mod fencing;
 pub(crate) mod force_release;
 mod grant;
-mod jobs;
 mod lifecycle;
-mod other_processes;
 mod pacing;
 mod refusal;
 mod release;
 mod renewal;
 mod replies;
-mod results;
-mod room;
 mod round;
 pub(crate) mod rules;
 mod startup;
-mod success;
+mod stored;
 mod verdict;
 
 use std::sync::Arc;
@@ -40,36 +36,37 @@ use tokio::sync::SemaphorePermit;
 
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
+use crate::node::redis::keys;
 use crate::node::{
     Deadline, Holder, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
-    Tokens, WaiterId, Watched, keys,
+    Tokens, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
-use crate::wall_clock::WallClock;
+use crate::util::wall_clock::WallClock;
 
 pub(crate) use capacity::window;
 pub(crate) use fencing::Fences;
 pub(crate) use grant::Grant;
-pub(crate) use jobs::Schedule;
-pub use jobs::Tick;
 pub(crate) use lifecycle::{Lifecycle, Origin, wait_until};
 pub(crate) use release::{Release, Unconfirmed};
 pub(crate) use renewal::Renewed;
-pub(crate) use room::MAX_RESULT_SIZE;
 pub(crate) use startup::Startup;
+pub(crate) use stored::record::Schedule;
+pub use stored::record::Tick;
+pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
 pub(crate) use verdict::NotAcquired;
 
 use bootstrap::bootstrap;
 use capacity::Capacity;
-use other_processes::OtherProcesses;
 use pacing::Pacing;
+use release::other_processes::OtherProcesses;
 use release::{Backlogs, Retries};
 use replies::Reply;
-use room::Room;
 use round::Round;
 use rules::ranking;
 use rules::votes::{Decision, majority};
+use stored::reserved_memory::Room;
 
 /// The nodes of a manager, and everything that a request to them needs.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use super::server::{AnswerResult, Server, ServerAnswer, ServerRequest, ServerTim
 use super::workload;
 use crate::node::Kept;
 use crate::node::{Action, Answer};
-use crate::time;
+use crate::util::time;
 
 #[derive(Debug)]
 pub(super) struct Outcome {

@@ -13,7 +13,7 @@ use tracing::span::{Entered, Span};
 
 use super::Outcome;
 use crate::key::LockKey;
-use crate::time;
+use crate::util::time;
 
 /// The outcome if the lease ended before the function.
 const LOST: &str = "lost";

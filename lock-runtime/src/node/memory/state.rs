@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::node::redis::keys;
 use crate::node::{
-    Fence, ForceReleaseRequest, Holder, KeptRecord, KeptResult, LockOwner, NodeError, Record, keys,
+    Fence, ForceReleaseRequest, Holder, KeptRecord, KeptResult, LockOwner, NodeError, Record,
 };
-use crate::time;
 use crate::token::FORCED;
+use crate::util::time;
 
 #[derive(Default)]
 pub(super) struct State {

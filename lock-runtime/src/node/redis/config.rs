@@ -8,9 +8,9 @@ use tokio::sync::Notify;
 
 use super::connection::{Address, Drivers, Patience};
 use super::credentials::Feed;
+use super::keys;
 use super::server_ids::NodeServers;
 use super::tls::Connector;
-use crate::node::keys;
 use crate::telemetry::NodeMeter;
 
 /// See the [module](self).

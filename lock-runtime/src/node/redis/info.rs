@@ -1,8 +1,8 @@
 //! Reads what a server reports about itself: the answer to `INFO`.
 
-use crate::fmt::Visible;
+use super::admin::facts::Info;
 use crate::node::connect_error::{ConnectError, DownCause};
-use crate::node::diagnostics::Info;
+use crate::util::fmt::Visible;
 
 /// The sections that tell what a server is. One by one, because Redis 6.2 takes only one at a time.
 pub(super) const SECTIONS: [&str; 2] = ["server", "replication"];

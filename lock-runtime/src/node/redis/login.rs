@@ -10,7 +10,7 @@ use super::connection::{text, without_password};
 use super::credentials::{Feed, with_hint};
 use super::server::Server;
 use crate::telemetry::{RecentReasons, report};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// The pauses after refused logins. Repeating a login rarely helps, and costs the server a TLS handshake.
 pub(super) struct Refusals(Backoff);

@@ -22,7 +22,7 @@ use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::watch::Watches;
 use crate::node::{Deadline, NodeError};
 use crate::telemetry::{NodeState, report};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// The pause after a failed connection. A restarted server waits at most for the second time.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));

@@ -3,21 +3,19 @@
 //! A lock is stored as other Redlock libraries store it: the owner token under the key, with a TTL in milliseconds. So
 //! services in other languages can share a lock.
 
+pub(crate) mod admin;
 mod cluster;
-mod commands;
+pub(super) mod commands;
 mod config;
 mod connection;
 pub(crate) mod credentials;
-mod diagnostics;
 mod handshake;
 mod info;
-mod inspect;
+pub(crate) mod keys;
 mod login;
 mod managed_connection;
-mod pairs;
 mod replicas;
 mod restart_guard;
-mod scan;
 mod sentinel;
 mod server;
 mod server_ids;
@@ -44,17 +42,18 @@ use redis::Value;
 use tokio::time::timeout_at;
 
 use super::connect_error::ConnectError;
-use super::diagnostics::{Found, Server as ServerReport};
-use super::keys::{self, SLOTS};
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeError, Pending,
     RefusalKind, ReplyTo, Request, Scan, VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
+use admin::facts::{Found, Server as ServerReport};
+use admin::inspect::holder;
+use admin::{diagnostics, inspect, scan};
 use cluster::{Cluster, Servers, Share, send_each};
 use commands::{FORCE_RELEASE, whole_millis};
 use connection::{NOT_REDIS, QueuedRequest};
-use inspect::holder;
+use keys::SLOTS;
 use managed_connection::ManagedConnection;
 use server::{Server, record};
 

@@ -10,7 +10,7 @@ use super::info::{Identity, SECTIONS};
 use super::restart_guard::RestartGuard;
 use super::server::Server;
 use crate::node::{NodeError, VotingState};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// How often to ask a new server whether another client has granted its vote.
 const NEW: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));

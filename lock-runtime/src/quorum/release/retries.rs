@@ -19,7 +19,7 @@ use crate::node::ReplyTo;
 use crate::quorum::capacity::MOST_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, window};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// How many records may be repeated at a time, if their locks are released.
 const MOST_RECORDS: usize = 1 << 10;

@@ -14,7 +14,7 @@ use crate::node::{
     Pending, ReplyTo, Request, Tokens, VotingState, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
-use crate::time::between;
+use crate::util::time::between;
 
 const NODE_TIMEOUT: Duration = Duration::from_millis(250);
 

@@ -15,7 +15,7 @@ use super::catalogue::{
 };
 use super::{ByLabel, METADATA, count, introduce, observe, set};
 use crate::telemetry::{Cancellation, Loss, Outcome, RenewalOutcome, ResultOutcome};
-use crate::time;
+use crate::util::time;
 
 /// The metrics of a manager, by the name of the function.
 pub(crate) struct Meters(RwLock<HashMap<&'static str, CallMetrics>>);

@@ -96,8 +96,8 @@ async fn the_zone_of_an_expression_counts_and_no_other_one_replaces_it() {
 #[test]
 fn the_attribute_reads_an_expression_as_the_runtime_does() {
     assert!(
-        include_str!("../../../../lock-runtime/src/cron/syntax.rs")
+        include_str!("../../../../lock-runtime/src/jobs/cron/syntax.rs")
             == include_str!("../../../../lock-macros/src/args/cron/syntax.rs"),
-        "copy lock-runtime/src/cron/syntax.rs to lock-macros/src/args/cron/"
+        "copy lock-runtime/src/jobs/cron/syntax.rs to lock-macros/src/args/cron/"
     );
 }

@@ -19,12 +19,13 @@ use tokio::time::{sleep, timeout, timeout_at};
 
 use super::config::{Place, ServerConfig};
 use super::connection::Address;
+use super::keys;
+use super::keys::SLOTS;
 use super::managed_connection::ManagedConnection;
 use crate::node::connect_error::ConnectError;
-use crate::node::keys::{self, SLOTS};
 use crate::node::{Deadline, NodeError};
 use crate::telemetry::{RecentReasons, report};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 use survey::Answer;
 use topology::MAX_SERVERS;
 

@@ -16,11 +16,12 @@ use tokio::time::{Instant, sleep};
 use super::topology::Redirect;
 use super::{Cluster, Share};
 use crate::node::connect_error::ConnectError;
-use crate::node::keys::{self, SLOTS};
+use crate::node::redis::keys;
+use crate::node::redis::keys::SLOTS;
 use crate::node::redis::managed_connection::ManagedConnection;
 use crate::node::redis::server::Server;
 use crate::node::{Deadline, NodeError, RefusalKind};
-use crate::time::Backoff;
+use crate::util::time::Backoff;
 
 /// How often a request is redirected. While a slot moves, it happens twice. If it happens more often, the servers
 /// disagree.

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use redis::Value;
 
 use crate::node::RefusalKind;
-use crate::node::keys::SLOTS;
 use crate::node::redis::connection::Address;
+use crate::node::redis::keys::SLOTS;
 
 /// How many servers a cluster can have. Redis recommends at most a thousand.
 pub(super) const MAX_SERVERS: usize = 1000;

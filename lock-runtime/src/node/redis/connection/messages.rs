@@ -5,8 +5,8 @@ use std::sync::Arc;
 use redis::{ErrorKind, RedisConnectionInfo, RedisError};
 
 use super::{Evidence, TOO_LONG};
-use crate::fmt::Visible;
 use crate::node::connect_error::{ConnectError, DownCause};
+use crate::util::fmt::Visible;
 
 /// The answer is not quoted, because it may repeat what was sent.
 pub(in crate::node::redis) const NOT_REDIS: &str = "the answer is not from a Redis server";

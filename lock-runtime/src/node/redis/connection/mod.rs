@@ -29,7 +29,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::node::packed::Packed;
+use super::commands::encoder::Packed;
 use crate::node::{Action, NodeError, ReplyTo, Request};
 
 pub(crate) use address::Address;

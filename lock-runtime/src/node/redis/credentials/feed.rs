@@ -15,7 +15,7 @@ use super::source::{Source, Worker};
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::redis::connection::{Drivers, visible, without_password};
 use crate::telemetry::{RecentReasons, report};
-use crate::time::{Backoff, between};
+use crate::util::time::{Backoff, between};
 
 /// For one call of a source.
 const TIMEOUT: Duration = Duration::from_secs(10);

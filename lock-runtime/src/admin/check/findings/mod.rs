@@ -1,0 +1,260 @@
+//! Finds what is wrong with a deployment. It asks no node, and reads no clock.
+
+mod down;
+mod server;
+mod storage;
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::finding::{Finding, FindingKind as Kind, Severity};
+use crate::node::VotingState;
+use crate::node::redis::admin::facts::{Facts, Found, Missing, Server};
+
+/// Everything that a check knows.
+#[derive(Clone, Debug)]
+pub(super) struct Deployment {
+    pub(super) nodes: Vec<DiagnosedNode>,
+    pub(super) needed: usize,
+    pub(super) node_timeout: Duration,
+    pub(super) max_ttl: Duration,
+}
+
+impl Deployment {
+    /// All nodes are new, so their votes count from the first lock on.
+    fn is_new(&self) -> bool {
+        self.nodes.iter().all(DiagnosedNode::is_new)
+    }
+
+    /// Jobs with `every` or `tick` use the nodes.
+    fn has_jobs(&self) -> bool {
+        let mut servers = self.nodes.iter().flat_map(|node| &node.servers);
+        servers.any(|server| matches!(&server.found, Found::Facts(facts) if facts.has_jobs))
+    }
+
+    /// How many nodes would grant a free lock.
+    pub(super) fn voting(&self) -> usize {
+        let is_new = self.is_new();
+        let votes = |node: &&DiagnosedNode| {
+            if is_new {
+                node.can_vote()
+            } else {
+                node.votes()
+            }
+        };
+        self.nodes.iter().filter(votes).count()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct DiagnosedNode {
+    pub(super) node: Arc<str>,
+    pub(super) servers: Vec<Server>,
+}
+
+impl DiagnosedNode {
+    /// Whether it would grant a free lock now.
+    pub(super) fn votes(&self) -> bool {
+        let has_vote = |facts: &Facts| facts.voting == VotingState::Votes;
+        self.can_vote() && self.all_servers(true, has_vote)
+    }
+
+    /// The same, but ignores a restart.
+    fn can_vote(&self) -> bool {
+        self.all_servers(true, |facts| {
+            lacks(facts).is_none() && facts.refuses_writes.is_none() && facts.has_replicas()
+        })
+    }
+
+    fn is_new(&self) -> bool {
+        self.all_servers(false, |facts| {
+            matches!(facts.voting, VotingState::Abstains { new: Some(_), .. })
+        })
+    }
+
+    fn all_servers(&self, if_embedded: bool, matches: impl Fn(&Facts) -> bool) -> bool {
+        let matches = |server: &Server| match &server.found {
+            Found::Embedded => if_embedded,
+            Found::Facts(facts) => matches(facts),
+            Found::Down(_) => false,
+        };
+        !self.servers.is_empty() && self.servers.iter().all(matches)
+    }
+}
+
+/// A command or permission without which the server grants no lock.
+pub(super) fn lacks(facts: &Facts) -> Option<&Missing> {
+    facts.missing.iter().find(|missing| missing.is_vital())
+}
+
+/// With fewer round trips in a `node_timeout`, a short delay looks like an outage.
+const ROUND_TRIPS: u32 = 4;
+
+/// With fewer `node_timeout`s in a `max_ttl`, little is left of a lease after a slow answer.
+const TIMEOUTS: u32 = 10;
+
+/// Operators should know it if a restarted node has no vote for longer.
+const LONG_MAX_TTL: Duration = Duration::from_secs(600);
+
+/// All findings, the worst first.
+pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
+    let mut findings = Findings {
+        all: Vec::new(),
+        is_single: deployment.nodes.len() == 1,
+        without_vote: Severity::Warning,
+        all_are_new: deployment.is_new(),
+        has_jobs: deployment.has_jobs(),
+    };
+    findings.votes(deployment);
+    for node in &deployment.nodes {
+        for server in &node.servers {
+            let name = match &*node.servers {
+                [_] => &node.node,
+                _ => &server.name,
+            };
+            match &server.found {
+                Found::Embedded => findings.add(
+                    Some(name),
+                    (Severity::Warning, Kind::Embedded),
+                    "it is an embedded node in this process",
+                    "other processes do not see its locks",
+                    "use Redis servers if several processes share the locks",
+                ),
+                Found::Down(error) => findings.down(name, error),
+                Found::Facts(facts) => findings.server(deployment, name, facts),
+            }
+        }
+    }
+    findings.settings(deployment);
+    findings
+        .all
+        .sort_by_key(|finding| Reverse(finding.severity));
+    findings.all
+}
+
+const MORE_NODES: &str = "use three nodes (one may fail) or five (two may fail)";
+
+struct Findings {
+    all: Vec<Finding>,
+    /// There is only one node.
+    is_single: bool,
+    /// How serious it is if a node has no vote.
+    without_vote: Severity,
+    all_are_new: bool,
+    has_jobs: bool,
+}
+
+impl Findings {
+    /// The same finding about several nodes is reported once. `node`: `None` for the whole deployment.
+    fn add(
+        &mut self,
+        node: Option<&Arc<str>>,
+        (severity, kind): (Severity, Kind),
+        summary: impl Into<String>,
+        impact: impl Into<String>,
+        fix: impl Into<String>,
+    ) {
+        let mut finding = Finding {
+            severity,
+            kind,
+            nodes: Vec::new(),
+            summary: summary.into(),
+            impact: impact.into(),
+            fix: fix.into(),
+        };
+        let is_same = |known: &&mut Finding| {
+            let known = &**known;
+            !known.nodes.is_empty()
+                && (known.severity, known.kind) == (severity, kind)
+                && (&known.summary, &known.fix) == (&finding.summary, &finding.fix)
+        };
+        match (node, self.all.iter_mut().find(is_same)) {
+            (Some(node), Some(known)) => known.nodes.push(Arc::clone(node)),
+            (node, _) => {
+                finding.nodes.extend(node.map(Arc::clone));
+                self.all.push(finding);
+            }
+        }
+    }
+
+    fn votes(&mut self, deployment: &Deployment) {
+        let voting = deployment.voting();
+        let needed = deployment.needed;
+        if voting < needed {
+            self.without_vote = Severity::Problem;
+            self.add(
+                None,
+                (Severity::Problem, Kind::NoQuorum),
+                format!("available votes: {voting}, required: {needed}"),
+                "no lock can be acquired: guarded functions return NoQuorum and do not run",
+                "follow the fixes for the nodes below",
+            );
+        } else if self.all_are_new {
+            self.add(
+                None,
+                (Severity::Note, Kind::NewDeployment),
+                "all nodes are new, and none has voted yet",
+                "the first client has to reach all nodes, or it waits for max_ttl. If the nodes were in use before, they have lost all \
+                 locks, and a held lock can be granted again",
+                "if they are really new, do nothing: they vote from the first lock on. If they were in use, stop all services for \
+                 max_ttl",
+            );
+        }
+    }
+
+    fn settings(&mut self, deployment: &Deployment) {
+        let Deployment {
+            node_timeout,
+            max_ttl,
+            ..
+        } = *deployment;
+        match deployment.nodes.len() {
+            1 => self.add(
+                None,
+                (Severity::Note, Kind::OneNode),
+                "there is only one node",
+                "while it is down, no lock can be acquired; if it loses its data, a held lock can be granted again",
+                MORE_NODES,
+            ),
+            nodes if nodes.is_multiple_of(2) => {
+                let (impact, fix) = if nodes == 2 {
+                    let impact = "if either node fails, no lock can be acquired: this is worse than one node";
+                    (impact, MORE_NODES)
+                } else {
+                    let impact = "one node less would survive as many failures, and votes can split into halves";
+                    (impact, "add or remove one node, as the runbook describes")
+                };
+                self.add(
+                    None,
+                    (Severity::Warning, Kind::EvenNodes),
+                    format!("there are {nodes} nodes, an even number"),
+                    impact,
+                    fix,
+                );
+            }
+            _ => {}
+        }
+        if max_ttl < node_timeout.saturating_mul(TIMEOUTS) {
+            self.add(
+                None,
+                (Severity::Warning, Kind::ShortMaxTtl),
+                format!("max_ttl is only {max_ttl:?}, and node_timeout is {node_timeout:?}"),
+                "one slow node uses up much of a lease",
+                "raise max_ttl to many times node_timeout, as the runbook describes",
+            );
+        }
+        if max_ttl > LONG_MAX_TTL && !self.is_single {
+            self.add(
+                None,
+                (Severity::Note, Kind::LongMaxTtl),
+                format!("max_ttl is {max_ttl:?}"),
+                "after a restart, a node has no vote for this long",
+                "lower max_ttl, as the runbook describes: a lease is renewed while its holder lives",
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,55 @@
+//! Checks a deployment: what makes its locks unsafe or not available.
+//!
+//! Each node [diagnoses](Node::diagnose) its servers. [`findings`](mod@findings) tells what follows from that.
+
+mod finding;
+mod findings;
+mod report;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::node::redis::admin::facts::{Found, Server};
+use crate::node::{Deadline, Node};
+use crate::quorum::Quorum;
+
+pub use finding::{DownCause, Finding, FindingKind, Severity};
+pub use report::{Report, ServerReport, ServerState};
+
+use findings::{Deployment, DiagnosedNode};
+
+/// See [`LockManager::check`](crate::LockManager::check).
+pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
+    // The check also has to find nodes that are too slow for locks.
+    const MIN: Duration = Duration::from_secs(2);
+    let limit = quorum.node_timeout.saturating_mul(10).max(MIN);
+    let work = Arc::clone(quorum);
+    let diagnoses = quorum.runtime.run_to_end(async move {
+        work.startup.over().await;
+        let deadline = Deadline::within(limit);
+        let nodes = work.nodes().iter();
+        join_all(nodes.map(|node| Arc::clone(node).diagnose(deadline))).await
+    });
+    let stopped = |node: &Arc<dyn Node>| {
+        let name = Arc::clone(node.name());
+        let found = Found::Down("the lock manager has stopped".into());
+        vec![Server { name, found }]
+    };
+    let diagnoses = diagnoses
+        .await
+        .unwrap_or_else(|| quorum.nodes().iter().map(stopped).collect());
+    let nodes = quorum.nodes().iter().zip(diagnoses);
+    Report::new(&Deployment {
+        needed: quorum.majority(),
+        node_timeout: quorum.node_timeout,
+        max_ttl,
+        nodes: nodes
+            .map(|(node, servers)| DiagnosedNode {
+                node: Arc::clone(node.name()),
+                servers,
+            })
+            .collect(),
+    })
+}

@@ -1,0 +1,243 @@
+//! What a guarded function returns when its body did not run to its end.
+//!
+//! The generated code calls a function of one of these traits. If the return type does not implement it, the compiler
+//! shows the message of the trait. It says what to write instead.
+
+use std::any::{Any, type_name};
+use std::error::Error;
+use std::io;
+
+use crate::error::LockError;
+
+/// Every return type. The value comes from `on_busy` or `on_error`.
+pub trait Answer: Sized {
+    /// Calls `answer`. This tells the compiler the types of the closure.
+    fn answer(error: LockError, answer: impl FnOnce(LockError) -> Self) -> Self {
+        answer(error)
+    }
+}
+
+impl<T> Answer for T {}
+
+/// A return type that can carry any [`LockError`].
+#[diagnostic::on_unimplemented(
+    message = "a function under `#[distributed_lock]` that returns `{Self}` cannot report that it did not run",
+    label = "if the lock is not acquired, the function has to return something else",
+    note = "add `on_error = |error| …` to the attribute: it turns the error into the return value",
+    note = "or return a `Result<_, E>` whose `E: From<lock_runtime::LockError>` (`LockError` itself, `io::Error`, \
+            `anyhow::Error` and `Box<dyn Error>` are such types)",
+    note = "or write `on_busy = skip`, if the function returns `()`, `Option<_>`, `Result<(), E>` or \
+            `Result<Option<_>, E>`"
+)]
+pub trait FromLockError: Sized {
+    /// The value that reports the error.
+    fn from_lock_error(error: LockError) -> Self;
+}
+
+/// The error of a return type.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be made from a `LockError`",
+    label = "if the lock is not acquired, the function has to return this error type",
+    note = "add `on_error = |error| Err(…)` to the attribute: it turns the error into the return value",
+    note = "or write `impl From<lock_runtime::LockError> for {Self}`, if the type is yours",
+    note = "for axum's `StatusCode` and `Response`, enable the feature `axum` of `lock-runtime`"
+)]
+pub trait LockFailure {
+    /// The same as `From`. The compiler shows another message if it is missing.
+    fn from_lock_error(error: LockError) -> Self;
+}
+
+#[diagnostic::do_not_recommend]
+impl<E: From<LockError>> LockFailure for E {
+    fn from_lock_error(error: LockError) -> Self {
+        error.into()
+    }
+}
+
+/// A return type that can report an outage. For functions with `on_busy`, which only covers a busy lock.
+#[diagnostic::on_unimplemented(
+    message = "a function under `#[distributed_lock]` that returns `{Self}` cannot report an outage",
+    label = "`on_busy` only covers a busy lock, and the function has to return something in an outage, too",
+    note = "add `on_error = |error| …` to the attribute: it turns the error into the return value",
+    note = "or return a `Result<_, E>` whose `E: From<lock_runtime::LockError>`, or `()` or `Option<_>`, for which an \
+            outage is logged"
+)]
+pub trait FromOutage: Sized {
+    /// The value after an error. If the type cannot contain the error, it was logged before.
+    fn from_outage(error: LockError) -> Self;
+}
+
+/// A return type with a value for "skipped". For functions with `on_busy = skip` and `on_error`.
+#[diagnostic::on_unimplemented(
+    message = "a function under `#[distributed_lock(on_busy = skip)]` that returns `{Self}` has no value for \"skipped\"",
+    label = "cannot be skipped",
+    note = "return `()`, `Option<_>`, `Result<(), E>` or `Result<Option<_>, E>`",
+    note = "or give the value to return: `on_busy = <expression or closure>`",
+    note = "`every` and `tick` skip quietly unless you write `on_busy = error`"
+)]
+pub trait SkipValue: Sized {
+    /// The value for "skipped".
+    fn skipped() -> Self;
+}
+
+/// A return type that can also report an outage. For functions with `on_busy = skip` and without `on_error`.
+#[diagnostic::on_unimplemented(
+    message = "a function under `#[distributed_lock(on_busy = skip)]` that returns `{Self}` has no value for \"skipped\"",
+    label = "cannot be skipped",
+    note = "return `()`, `Option<_>`, `Result<(), E>` or `Result<Option<_>, E>`, where \
+            `E: From<lock_runtime::LockError>` reports an outage",
+    note = "or give the value to return: `on_busy = <expression or closure>`",
+    note = "`every` and `tick` skip quietly unless you write `on_busy = error`"
+)]
+pub trait Skipped: SkipValue + FromOutage {
+    /// The value for "skipped" if the lock is busy or the job is done. Otherwise, the value that reports the error.
+    #[must_use]
+    fn skip(error: LockError) -> Self {
+        if error.is_for_on_busy() {
+            Self::skipped()
+        } else {
+            Self::from_outage(error)
+        }
+    }
+}
+
+impl<T, E: LockFailure> FromLockError for Result<T, E> {
+    fn from_lock_error(error: LockError) -> Self {
+        Err(E::from_lock_error(error))
+    }
+}
+
+impl<T, E: LockFailure> FromOutage for Result<T, E> {
+    fn from_outage(error: LockError) -> Self {
+        Err(E::from_lock_error(error))
+    }
+}
+
+impl FromOutage for () {
+    fn from_outage(error: LockError) -> Self {
+        // In a debug build, so that a test of such a function cannot pass without running it.
+        let is_mistake = matches!(error, LockError::NotConfigured { .. });
+        assert!(!is_mistake || !cfg!(debug_assertions), "{error}");
+    }
+}
+
+impl<T> FromOutage for Option<T> {
+    fn from_outage(error: LockError) -> Self {
+        <()>::from_outage(error);
+        None
+    }
+}
+
+impl SkipValue for () {
+    fn skipped() -> Self {}
+}
+
+impl<T> SkipValue for Option<T> {
+    fn skipped() -> Self {
+        None
+    }
+}
+
+impl<E> SkipValue for Result<(), E> {
+    fn skipped() -> Self {
+        Ok(())
+    }
+}
+
+impl<T, E> SkipValue for Result<Option<T>, E> {
+    fn skipped() -> Self {
+        Ok(None)
+    }
+}
+
+impl Skipped for () {}
+impl<T> Skipped for Option<T> {}
+impl<E: LockFailure> Skipped for Result<(), E> {}
+impl<T, E: LockFailure> Skipped for Result<Option<T>, E> {}
+
+/// The return type of a job with `every` or `tick`.
+#[diagnostic::on_unimplemented(
+    message = "`every` and `tick` cannot know whether a function that returns `{Self}` has succeeded",
+    label = "a job that fails runs again, so it has to report whether it succeeded",
+    note = "return `()`, `Option<_>` or `Result<_, E>`; only an `Err` means that it failed"
+)]
+pub trait JobResult {
+    /// Whether the job has succeeded.
+    fn is_success(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        None
+    }
+}
+
+impl JobResult for () {
+    fn is_success(&self) -> bool {
+        true
+    }
+}
+
+impl<T> JobResult for Option<T> {
+    fn is_success(&self) -> bool {
+        true
+    }
+}
+
+impl<T, E> JobResult for Result<T, E> {
+    fn is_success(&self) -> bool {
+        self.is_ok()
+    }
+
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.as_ref().err().map(error_text)
+    }
+}
+
+/// The return type of a closure that may end after its caller was dropped.
+#[diagnostic::on_unimplemented(
+    message = "`finish_on_cancel` cannot know whether a closure that returns `{Self}` has failed",
+    label = "a failure is logged if the caller is gone",
+    note = "return `()`, `Option<_>` or `Result<_, E>`; only an `Err` means that it failed"
+)]
+pub trait Fallible {
+    /// Whether the closure has succeeded.
+    fn is_ok(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: JobResult> Fallible for T {
+    fn is_ok(&self) -> bool {
+        self.is_success()
+    }
+
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.error_text()
+    }
+}
+
+/// The text of an error whose traits are not known. For other types than the common ones, it is the name of the type.
+pub fn error_text<E: 'static>(error: &E) -> String {
+    fn text<T: ToString + 'static>(error: &dyn Any) -> Option<String> {
+        error.downcast_ref().map(T::to_string)
+    }
+    text::<LockError>(error)
+        .or_else(|| text::<io::Error>(error))
+        .or_else(|| text::<Box<dyn Error + Send + Sync>>(error))
+        .or_else(|| text::<String>(error))
+        .or_else(|| text::<&str>(error))
+        .unwrap_or_else(|| format!("an error of the type `{}`", type_name::<E>()))
+}

@@ -1,0 +1,207 @@
+//! A call of a job: finds its due time, acquires its lock, and reports what has happened.
+
+use super::mistakes;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::timetable::Window;
+use crate::acquire::ManagerInner;
+use crate::error::{LastRun, LockError};
+use crate::lease::{Lease, LeaseInner};
+use crate::node::{Counts, Kept, KeptRecord};
+use crate::options::LockOptions;
+use crate::quorum::{NotAcquired, Schedule};
+use crate::telemetry::{CALL_LINES, CallMetrics};
+use crate::util::wall_clock::span;
+
+use super::reports::Reports;
+
+/// The timer of another scheduler may ring so much before a due time.
+const EARLY: Duration = Duration::from_secs(1);
+
+struct Call<'a> {
+    manager: &'a Arc<ManagerInner>,
+    options: LockOptions,
+    metrics: &'a CallMetrics,
+    attempts: &'a mut u32,
+    /// The `repeat` around this call.
+    reports: Option<Arc<Reports>>,
+}
+
+pub(crate) async fn acquire(
+    manager: &Arc<ManagerInner>,
+    checked: Result<LockOptions, LockError>,
+    metrics: &CallMetrics,
+    attempts: &mut u32,
+) -> Result<Lease, NotAcquired> {
+    let reports = Reports::current();
+    let options = match &reports {
+        Some(reports) => reports.admit(checked)?,
+        None => checked?,
+    };
+    let runtime = &manager.quorum.runtime;
+    let began = runtime.now();
+    metrics.first_overdue(|| options.first_overdue(manager.quorum.wall_clock.now()));
+    mistakes::check_settings(manager, &options);
+    let mut call = Call {
+        manager,
+        options,
+        metrics,
+        attempts,
+        reports,
+    };
+    let acquired = if call.options.cron.is_some() {
+        call.acquire_when_due().await
+    } else {
+        call.acquire().await
+    };
+    if let Some(reports) = &call.reports {
+        reports.add(manager, &call.options, &acquired);
+    }
+    match acquired {
+        Ok(lease) => {
+            if let Some(last) = lease.inner().last_run() {
+                note_success(manager, &call.options, &(&last).into());
+            }
+            Ok(lease)
+        }
+        Err(NotAcquired::Done(Kept::Run(last))) => {
+            let elapsed = runtime.now().saturating_duration_since(began);
+            Err(call.skipped(&last).with_elapsed(elapsed).into())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+impl Call<'_> {
+    async fn acquire(&mut self) -> Result<Lease, NotAcquired> {
+        let now = self.manager.quorum.runtime.now();
+        if let Some(due_in) = self
+            .reports
+            .as_ref()
+            .and_then(|reports| reports.pause(&self.options, now))
+        {
+            return Err(self.not_due(due_in));
+        }
+        self.manager
+            .acquire(self.options.clone(), self.metrics, self.attempts)
+            .await
+    }
+
+    /// Acquires the lock for the due time that is open. No wait outlasts a window, so each attempt has the right tick.
+    async fn acquire_when_due(&mut self) -> Result<Lease, NotAcquired> {
+        let quorum = &self.manager.quorum;
+        let (clock, wait, began) = (&quorum.wall_clock, self.options.wait, quorum.runtime.now());
+        let wait_left = || {
+            wait.unwrap_or(Duration::MAX)
+                .saturating_sub(quorum.runtime.now().saturating_duration_since(began))
+        };
+        // `repeat` is never early, and a sleep would delay its other jobs.
+        let mut may_sleep = self.reports.is_none();
+        let mut may_ask_again = true;
+        loop {
+            let (window, is_open) = self.window()?;
+            self.options.schedule = Some(Schedule::Cron(window));
+            let mut acquired = if is_open {
+                self.options.wait = Some(wait_left().min(clock.until(window.closes)));
+                self.acquire().await
+            } else {
+                Err(self.not_due(clock.until(window.next)))
+            };
+            let is_too_late = is_open && !window.is_open(clock.now());
+            if is_too_late && let Ok(lease) = &acquired {
+                lease.finish().await;
+                acquired = Err(self.not_due(clock.until(window.next)));
+            }
+            let until_next = clock.until(window.next);
+            let may_wait = !wait_left().is_zero() && !self.manager.is_unavailable;
+            match &acquired {
+                Err(NotAcquired::Refused(LockError::Busy { .. })) if may_wait => {}
+                // If `catch_up` ends in an outage, the caller gets that error.
+                Err(NotAcquired::Refused(LockError::NoQuorum { .. }))
+                    if may_wait && until_next < EARLY && window.closes == window.next => {}
+                Err(NotAcquired::Done(_) | NotAcquired::Refused(LockError::NotDue { .. })) => {
+                    let is_early = until_next <= EARLY.min(span(window.due, window.next) / 2);
+                    if is_early && std::mem::take(&mut may_sleep) {
+                        self.manager.pause(clock.sleep_until(window.next)).await?;
+                    } else if !(is_too_late && std::mem::take(&mut may_ask_again)) {
+                        return acquired;
+                    }
+                }
+                _ => return acquired,
+            }
+        }
+    }
+
+    /// The window of the last due time, and whether it is open.
+    fn window(&self) -> Result<(Window, bool), LockError> {
+        let (quorum, key) = (&self.manager.quorum, self.options.first_key());
+        if !quorum.lifecycle.admits(self.options.origin) {
+            return Err(LockError::shutting_down(&key));
+        }
+        let now = quorum.wall_clock.now();
+        let Some(window) = self
+            .options
+            .timetable()
+            .and_then(|timetable| timetable.at(now))
+        else {
+            let reason =
+                "the time is outside of the calendar; correct the clock of this machine".into();
+            return Err(LockError::InvalidTick { key, reason });
+        };
+        Ok((window, window.is_open(now)))
+    }
+
+    fn not_due(&self, due_in: Duration) -> NotAcquired {
+        let key = self.options.first_key();
+        LockError::NotDue { key, due_in }.into()
+    }
+
+    /// The error of a call whose job is done.
+    fn skipped(&self, last: &KeptRecord) -> LockError {
+        if let Err(error) = mistakes::check_record(&self.options, last) {
+            return error;
+        }
+        let mut last_run = LastRun::from(last);
+        // The last run may have had another period.
+        if let Some(Counts::For(time)) = self.options.schedule.map(|schedule| schedule.job().counts)
+        {
+            last_run.due_in = Some(last.until(time));
+        }
+        note_success(self.manager, &self.options, &last_run);
+        LockError::already_done(&self.options.first_key(), last_run)
+    }
+}
+
+/// Updates the metrics with a success that the nodes have reported.
+pub(crate) fn note_success(manager: &ManagerInner, options: &LockOptions, last: &LastRun) {
+    let metrics = manager.meters.of(options.name);
+    metrics.succeeded(last.age);
+    metrics
+        .overdue(|| options.overdue_after(last.age, last.due(), manager.quorum.wall_clock.now()));
+}
+
+/// The body under this lease has returned.
+pub(crate) fn ended(lease: &LeaseInner) {
+    let options = &lease.options;
+    if lease.has_succeeded() {
+        let due = options.schedule.and_then(Schedule::due);
+        lease
+            .metrics
+            .overdue(|| options.overdue_after(Duration::ZERO, due, lease.quorum.wall_clock.now()));
+    }
+    if let Some(Schedule::Cron(window)) = options.schedule {
+        let (name, took, catch_up) = (options.name, lease.age(), span(window.due, window.closes));
+        if took > catch_up
+            && let Some(left_out) = CALL_LINES.may_log(name, "long run")
+        {
+            tracing::warn!(
+                name,
+                ?took,
+                ?catch_up,
+                left_out,
+                "job took longer than catch_up, so no replica could take over near its end"
+            );
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Cron expressions. `croner` and `jiff` compute the due times.
+
+mod request;
+mod syntax;
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
+
+use super::timetable::Calendar;
+
+/// A cron expression and its time zone. Parse one at the start of your service if it comes from settings.
+///
+/// It has five fields: minute, hour, day, month and weekday. With six fields, the second is first. `@hourly`, `@daily`,
+/// `@weekly`, `@monthly` and `@yearly` work too. Monday is 1, and Sunday is 0 or 7. `CRON_TZ=Asia/Tokyo` before the fields
+/// sets the zone.
+///
+/// ```
+/// let nightly = "0 3 * * *".parse::<lock_runtime::Cron>()?.zone("Europe/Berlin")?;
+/// assert_eq!(nightly.to_string(), "0 3 * * * in Europe/Berlin");
+/// # Ok::<(), lock_runtime::CronError>(())
+/// ```
+#[derive(Clone)]
+pub struct Cron {
+    pattern: Arc<croner::Cron>,
+    zone: TimeZone,
+    /// The zone is that of `CRON_TZ`.
+    has_own_zone: bool,
+}
+
+/// Why a cron expression or a time zone is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CronError(String);
+
+impl Cron {
+    /// The same expression in another zone than UTC, or than that of its `CRON_TZ`.
+    ///
+    /// # Errors
+    ///
+    /// If the name is no IANA name, such as `Europe/Berlin`.
+    pub fn zone(self, name: &str) -> Result<Self, CronError> {
+        Ok(Self {
+            zone: syntax::zone(name).map_err(CronError)?,
+            has_own_zone: false,
+            ..self
+        })
+    }
+
+    /// The first due time that is later than this time. `None`: the time is outside of the years 1970 to 5000.
+    #[must_use]
+    pub fn next_after(&self, time: SystemTime) -> Option<SystemTime> {
+        let due = self
+            .pattern
+            .find_next_occurrence(&self.local(time)?, false)
+            .ok()?;
+        due.timestamp().try_into().ok()
+    }
+
+    /// It has whole seconds, so that all replicas compute the same due time.
+    fn local(&self, time: SystemTime) -> Option<ZonedDateTime> {
+        let second = time
+            .duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_secs()
+            .try_into()
+            .ok()?;
+        Some(
+            Timestamp::from_second(second)
+                .ok()?
+                .to_zoned_datetime(self.zone.clone()),
+        )
+    }
+}
+
+impl Calendar for Cron {
+    fn last(&self, time: SystemTime) -> Option<SystemTime> {
+        let due = self
+            .pattern
+            .find_previous_occurrence(&self.local(time)?, true)
+            .ok()?;
+        due.timestamp().try_into().ok()
+    }
+
+    fn next(&self, time: SystemTime) -> Option<SystemTime> {
+        self.next_after(time)
+    }
+
+    fn in_zone(&self, zone: &str) -> Result<Arc<dyn Calendar>, String> {
+        let moved = self.clone().zone(zone).map_err(|error| error.0)?;
+        if self.has_own_zone && moved.zone.iana_name() != self.zone.iana_name() {
+            return Err(format!(
+                "`zone` is {zone:?}, but CRON_TZ in the expression names another zone; remove one"
+            ));
+        }
+        Ok(Arc::new(moved))
+    }
+}
+
+impl FromStr for Cron {
+    type Err = CronError;
+
+    fn from_str(text: &str) -> Result<Self, CronError> {
+        let (pattern, zone) = syntax::read(text)
+            .map_err(|reason| CronError(format!("invalid cron expression {text:?}: {reason}")))?;
+        Ok(Self {
+            pattern: Arc::new(pattern),
+            has_own_zone: zone.is_some(),
+            zone: zone.unwrap_or(TimeZone::UTC),
+        })
+    }
+}
+
+impl fmt::Display for Cron {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let zone = self.zone.iana_name().unwrap_or("UTC");
+        write!(f, "{} in {zone}", self.pattern.as_str())
+    }
+}
+
+impl fmt::Debug for Cron {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Cron({self})")
+    }
+}
+
+/// A value for `cron`: a [`Cron`], or its text.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no cron schedule",
+    note = "use text, as in `cron = \"0 3 * * *\"`, or a `lock_runtime::Cron`"
+)]
+pub trait ToCron {
+    /// Returns the schedule.
+    ///
+    /// # Errors
+    ///
+    /// If the text is no cron expression.
+    fn to_cron(&self) -> Result<Cron, CronError>;
+}
+
+impl ToCron for Cron {
+    fn to_cron(&self) -> Result<Cron, CronError> {
+        Ok(self.clone())
+    }
+}
+
+impl ToCron for str {
+    fn to_cron(&self) -> Result<Cron, CronError> {
+        self.parse()
+    }
+}
+
+impl ToCron for String {
+    fn to_cron(&self) -> Result<Cron, CronError> {
+        self.parse()
+    }
+}
+
+impl<T: ToCron + ?Sized> ToCron for &T {
+    fn to_cron(&self) -> Result<Cron, CronError> {
+        T::to_cron(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// A call searches backwards for the due time that `repeat` has found forwards.
+    #[test]
+    fn both_directions_find_the_same_due_times_when_the_offset_changes() {
+        let changes = [
+            ("Europe/Berlin", "2025-03-29"),
+            ("Europe/Berlin", "2025-10-25"),
+            ("America/Santiago", "2025-09-06"),
+            ("America/Santiago", "2025-04-05"),
+            ("Australia/Lord_Howe", "2025-10-04"),
+            ("Australia/Lord_Howe", "2025-04-05"),
+        ];
+        for (zone, day) in changes {
+            for text in [
+                "@daily",
+                "15 2 * * *",
+                "45 1,2,23 * * *",
+                "0 3 * * *",
+                "*/20 * * * *",
+                "0 */2 * * *",
+            ] {
+                let cron = text
+                    .parse::<Cron>()
+                    .and_then(|cron| cron.zone(zone))
+                    .expect("valid");
+                let start = humantime::parse_rfc3339(&format!("{day}T12:00:00Z")).expect("a time");
+                let mut due = cron.last(start).expect("a due time");
+                for now in (0..96).map(|step| start + Duration::from_secs(900 * step)) {
+                    while let Some(next) = cron.next(due).filter(|next| *next <= now) {
+                        due = next;
+                    }
+                    assert_eq!(cron.last(now), Some(due), "{cron} at {now:?}");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds mistakes with which a job would be skipped for days, or would run on each replica.
+
+use std::sync::PoisonError;
+
+use crate::acquire::ManagerInner;
+use crate::error::{LastRun, LockError};
+use crate::node::KeptRecord;
+use crate::options::LockOptions;
+use crate::quorum::Schedule;
+use crate::telemetry::{CALL_LINES, SETTING_LINES};
+use crate::util::fmt::{Long, Utc};
+
+/// For how many keys a manager stores the job.
+const MOST_KEYS: usize = 4096;
+
+pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
+    let name = options.name;
+    if matches!(options.schedule, Some(Schedule::Tick(tick)) if tick.is_from_clock)
+        && SETTING_LINES.may_log(name, "clock").is_some()
+    {
+        tracing::warn!(
+            name,
+            "tick looks like the current time, so each replica runs the job; pass the due time, or use cron"
+        );
+    }
+    let job = describe(options);
+    let before = {
+        // Nothing panics while it is locked.
+        let mut jobs = manager.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        if jobs.len() >= MOST_KEYS {
+            jobs.clear();
+        }
+        jobs.insert(options.first_key(), job.clone())
+    };
+    if let Some(other) = before.filter(|other| *other != job) {
+        warn_of_shared_key(options, &other);
+    }
+}
+
+/// Checks the record because of which a call is skipped.
+pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result<(), LockError> {
+    let Some(schedule) = options.schedule else {
+        return Ok(());
+    };
+    let (name, last, every) = (options.name, LastRun::from(record), record.record.every);
+    let is_foreign = match (schedule, options.timetable()) {
+        (Schedule::Every(own), _) => own.as_millis() != every.as_millis(),
+        (_, Some(timetable)) => last
+            .due()
+            .is_none_or(|due| timetable.calendar.last(due) != Some(due)),
+        _ => !every.is_zero(),
+    };
+    if is_foreign {
+        let kind = if every.is_zero() {
+            "cron or tick".to_owned()
+        } else {
+            format!("every {}", Long(every))
+        };
+        warn_of_shared_key(
+            options,
+            &format!("a job of {} ({kind}) that {last}", last.owner),
+        );
+    }
+    let (tick, stored) = (schedule.job().tick, last.tick);
+    if matches!(schedule, Schedule::Every(_)) || tick >= stored {
+        return Ok(());
+    }
+    if let Some(due) = last.due().map(Utc)
+        && tick.saturating_mul(100) < stored
+    {
+        let reason = format!(
+            "it is {tick}, but the job has succeeded for {stored} ({due}); pass a time again, use a new key, or clear the last run"
+        );
+        return Err(LockError::InvalidTick {
+            key: options.first_key(),
+            reason: reason.into(),
+        });
+    }
+    if let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
+        tracing::warn!(
+            name,
+            left_out,
+            "tick skipped: the job has succeeded for a later one"
+        );
+    }
+    Ok(())
+}
+
+fn describe(options: &LockOptions) -> String {
+    let name = options.name;
+    match (options.timetable(), options.schedule) {
+        (Some(timetable), _) => format!("{name} (cron {})", timetable.calendar),
+        (_, Some(Schedule::Every(every))) => format!("{name} (every {})", Long(every)),
+        _ => format!("{name} (tick)"),
+    }
+}
+
+fn warn_of_shared_key(options: &LockOptions, other: &str) {
+    if SETTING_LINES.may_log(options.name, "shared key").is_some() {
+        let job = describe(options);
+        tracing::warn!(
+            job,
+            other,
+            "two jobs share a key, so one of them may never run; give each job its own key"
+        );
+    }
+}

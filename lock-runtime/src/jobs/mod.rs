@@ -1,0 +1,11 @@
+//! Jobs: functions that succeed once for each due time, period or tick.
+//!
+//! How the nodes agree on the record of a run is in `quorum/stored/record.rs`.
+
+pub(crate) mod call;
+#[cfg(feature = "cron")]
+pub(crate) mod cron;
+mod mistakes;
+pub(crate) mod repeat;
+pub(crate) mod reports;
+pub(crate) mod timetable;

@@ -1,0 +1,92 @@
+//! Logs the due times for which no replica has succeeded.
+
+use std::time::{Duration, SystemTime};
+
+use crate::admin;
+use crate::admin::LockStatus;
+use crate::error::{LastRun, LockError};
+use crate::jobs::call::note_success;
+use crate::jobs::reports::Report;
+use crate::quorum::{NotAcquired, Schedule};
+use crate::util::fmt::Utc;
+
+/// After a long outage, only so many due times get a line.
+const MOST_LINES: usize = 32;
+
+/// See the [module](self).
+#[derive(Default)]
+pub(super) struct Missed {
+    /// Each due time up to this time has succeeded, or was logged.
+    settled: Option<SystemTime>,
+    /// Just before the first due time that this process could have run. A job without a record has missed no earlier one.
+    start: Option<SystemTime>,
+}
+
+/// Too few nodes have answered.
+pub(super) struct Unknown;
+
+impl Missed {
+    /// Returns whether a run is under way, although its window has closed.
+    pub(super) async fn check(&mut self, report: &Report) -> Result<bool, Unknown> {
+        let Some(Schedule::Cron(window)) = report.options.schedule else {
+            return Ok(false);
+        };
+        let quorum = &report.manager.quorum;
+        let is_closed = matches!(
+            report.acquired,
+            Err(NotAcquired::Refused(LockError::NotDue { .. }))
+        ) && quorum.wall_clock.now() >= window.closes;
+        let before_due = window
+            .due
+            .checked_sub(Duration::from_secs(1))
+            .unwrap_or(window.due);
+        self.start
+            .get_or_insert(if is_closed { window.due } else { before_due });
+        // The clock may have been set back.
+        self.settled = self.settled.filter(|settled| *settled <= window.due);
+        match &report.acquired {
+            Ok((lease, last)) => {
+                self.log(
+                    report,
+                    last.as_ref().map(LastRun::from).as_ref(),
+                    before_due,
+                );
+                if lease.has_succeeded() {
+                    self.settled = Some(window.due);
+                }
+            }
+            Err(NotAcquired::Done(_)) => self.settled = Some(window.due),
+            // This process has just started, or has not seen a success in the window.
+            Err(_) if is_closed && self.settled < Some(window.due) => {
+                let found = admin::inspect(quorum, report.options.first_key())
+                    .await
+                    .map_err(|_| Unknown)?;
+                if let Some(last) = &found.last_run {
+                    note_success(&report.manager, &report.options, last);
+                }
+                match found.status() {
+                    LockStatus::Unknown => return Err(Unknown),
+                    LockStatus::Held { .. } => return Ok(true),
+                    _ => self.log(report, found.last_run.as_ref(), window.due),
+                }
+            }
+            Err(_) => {}
+        }
+        Ok(false)
+    }
+
+    /// Logs the due times after the last run, up to and including `until`.
+    fn log(&mut self, report: &Report, last: Option<&LastRun>, until: SystemTime) {
+        let from = self.settled.max(last.and_then(LastRun::due)).or(self.start);
+        self.settled = self.settled.max(Some(until));
+        let (name, timetable) = (report.options.name, report.options.timetable());
+        let times = std::iter::successors(from, |time| timetable?.calendar.next(*time));
+        let mut missed = times.skip(1).take_while(|due| *due <= until).map(Utc);
+        for due in missed.by_ref().take(MOST_LINES) {
+            tracing::warn!(name, %due, "job missed a due time");
+        }
+        if let Some(from) = missed.next() {
+            tracing::warn!(name, %from, until = %Utc(until), "job missed further due times");
+        }
+    }
+}

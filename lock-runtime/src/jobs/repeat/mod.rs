@@ -1,0 +1,246 @@
+//! Calls a closure whenever one of its jobs may have work. The schedules come from the reports of the jobs.
+
+mod missed;
+mod plan;
+#[cfg(test)]
+#[cfg(feature = "cron")]
+mod tests;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::sleep;
+
+use super::reports::{InvalidKeys, JobId, Report, Reports};
+use crate::error::{LockError, Redacted, panic_text, without_keys};
+use crate::manager::LockManager;
+use crate::quorum::NotAcquired;
+use crate::telemetry::CALL_LINES;
+use crate::util::time::Backoff;
+
+use plan::Plan;
+
+const DEFAULT_ATTEMPTS: u32 = 3;
+
+/// After so many failed calls in a row that did not reach a job, the closure does not have that job any more.
+const MOST_UNREACHED: u32 = 1000;
+
+impl LockManager {
+    /// Calls a function with `cron` or `every` whenever there may be work. Spawn it on every replica.
+    ///
+    /// ```
+    /// use lock_runtime::{LockError, LockManager, distributed_lock};
+    ///
+    /// #[distributed_lock(key = "cron:report", ttl = "30s", every = "5m")]
+    /// async fn send_report() -> Result<(), LockError> {
+    ///     Ok(())
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let locks = LockManager::in_memory();
+    /// tokio::spawn(locks.repeat(send_report));
+    /// # }
+    /// ```
+    ///
+    /// The closure runs inside [`scope`](Self::scope). It may await several jobs, but must not spawn them. It is also called
+    /// if there is nothing to do, so all work belongs into the jobs. If another replica runs a job, this one stands by.
+    /// An `Err` or a panic is logged, and the job gets [further attempts](Repeat::attempts).
+    ///
+    /// When a [`shutdown`](Self::shutdown) begins, the future awaits its running call, and returns `Ok`. It only returns an
+    /// error if the settings of a job are invalid. An invalid key is logged, and the other jobs continue.
+    pub fn repeat<F, Fut>(&self, call: F) -> Repeat
+    where
+        F: FnMut() -> Fut + Send + 'static,
+        Fut: Future<Output: Repeatable> + Send + 'static,
+    {
+        let attempts = Arc::new(AtomicU32::new(DEFAULT_ATTEMPTS));
+        let repeating = Repeating {
+            locks: self.clone(),
+            closure: std::any::type_name::<F>(),
+            attempts: Arc::clone(&attempts),
+            plans: HashMap::new(),
+            invalid_keys: InvalidKeys::default(),
+            knows_all_jobs: false,
+            backoff: plan::backoff(),
+        };
+        let work = repeating.run(call).inspect(|ended| {
+            if let Err(error) = ended {
+                tracing::error!(error = %Redacted(error), "repeat has ended: the settings of a job are invalid");
+            }
+        });
+        Repeat {
+            attempts,
+            work: self.scope(work).boxed(),
+        }
+    }
+}
+
+/// The future of [`LockManager::repeat`]. Dropping it drops the running call.
+#[must_use = "no job runs until this is spawned or awaited"]
+pub struct Repeat {
+    attempts: Arc<AtomicU32>,
+    work: BoxFuture<'static, Result<(), LockError>>,
+}
+
+impl Repeat {
+    /// How often this replica runs a job that fails, for one due time or period. The attempts are spread over `catch_up` or
+    /// the period. There is always a first one. Default: 3.
+    pub fn attempts(self, attempts: u32) -> Self {
+        self.attempts.store(attempts, Ordering::Relaxed);
+        self
+    }
+}
+
+impl Future for Repeat {
+    type Output = Result<(), LockError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.work.as_mut().poll(context)
+    }
+}
+
+impl fmt::Debug for Repeat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Repeat").finish_non_exhaustive()
+    }
+}
+
+/// What the closure of [`LockManager::repeat`] can return.
+#[diagnostic::on_unimplemented(
+    message = "`repeat` cannot log the failure of a call that returns `{Self}`",
+    note = "return `()`, `Option<_>`, or `Result<_, E>` where `E: Debug`"
+)]
+pub trait Repeatable {
+    /// The text for the log, if the call has failed.
+    fn failure(&self) -> Option<String> {
+        None
+    }
+}
+
+impl Repeatable for () {}
+
+impl<T> Repeatable for Option<T> {}
+
+impl<T, E: fmt::Debug> Repeatable for Result<T, E> {
+    fn failure(&self) -> Option<String> {
+        self.as_ref().err().map(|error| format!("{error:?}"))
+    }
+}
+
+struct Repeating {
+    locks: LockManager,
+    /// Its name in the log.
+    closure: &'static str,
+    attempts: Arc<AtomicU32>,
+    plans: HashMap<JobId, Plan>,
+    invalid_keys: InvalidKeys,
+    /// A call has ended without a failed run. Until then, a `?` may hide further jobs.
+    knows_all_jobs: bool,
+    backoff: Backoff,
+}
+
+impl Repeating {
+    async fn run<Fut: Future<Output: Repeatable>>(
+        mut self,
+        mut call: impl FnMut() -> Fut,
+    ) -> Result<(), LockError> {
+        while self.is_open() {
+            let pauses = self
+                .plans
+                .iter()
+                .filter_map(|(id, plan)| Some((id.clone(), plan.pause?)))
+                .collect();
+            let called = AssertUnwindSafe(async { call().await.failure() }).catch_unwind();
+            let invalid_before = self.invalid_keys.count();
+            let (output, reports) =
+                Reports::collect(&self.locks.inner, pauses, self.invalid_keys.clone(), called)
+                    .await?;
+            let failure = output
+                .unwrap_or_else(|panic| Some(panic_text(&*panic)))
+                .map(|text| without_keys(&text, reports.keys().map(|(key, _)| key)));
+            let may_hide_jobs = failure.is_some() && self.invalid_keys.count() > invalid_before;
+            let wakes = self.plan(reports, failure).await;
+            // The next call skips the invalid key, and reaches the jobs behind it.
+            if may_hide_jobs {
+                self.knows_all_jobs = false;
+                wakes.push(tokio::task::yield_now().boxed());
+            }
+            // There is no reason to wake if the managers of all jobs are shutting down.
+            if wakes.is_empty() {
+                break;
+            }
+            self.locks
+                .inner
+                .pause(wakes.into_future().map(drop))
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn is_open(&self) -> bool {
+        self.locks.inner.quorum.lifecycle.is_open()
+    }
+
+    /// Returns futures that end when there is a reason for the next call.
+    async fn plan(
+        &mut self,
+        reports: HashMap<JobId, Report>,
+        failure: Option<String>,
+    ) -> FuturesUnordered<BoxFuture<'static, ()>> {
+        let is_cut_short = failure.is_some() || reports.is_empty();
+        self.plans.retain(|id, plan| {
+            plan.unreached = if reports.contains_key(id) {
+                0
+            } else {
+                plan.unreached + 1
+            };
+            plan.unreached == 0 || is_cut_short && plan.unreached < MOST_UNREACHED
+        });
+        let lacks_job = reports.is_empty() || self.plans.values().any(|plan| plan.unreached > 0);
+        let (wakes, mut has_failed_run) = (FuturesUnordered::new(), false);
+        for (id, report) in reports {
+            match &report.acquired {
+                Ok((lease, _)) => {
+                    // With `on_cancel = finish`, the run may outlive its call.
+                    lease.ended().await;
+                    has_failed_run |= !lease.has_succeeded();
+                }
+                Err(NotAcquired::Refused(LockError::ShuttingDown { .. })) => continue,
+                Err(_) => {}
+            }
+            let attempts = self.attempts.load(Ordering::Relaxed);
+            let plan = self.plans.entry(id).or_insert_with(Plan::new);
+            let wake = plan.update(&report, attempts, failure.as_deref()).await;
+            wakes.push(wake.wait(report.manager).boxed());
+        }
+        if lacks_job
+            && !has_failed_run
+            && self.is_open()
+            && let Some(left_out) = CALL_LINES.may_log(self.closure, "no job")
+        {
+            let (name, error) = (self.closure, failure.as_deref().unwrap_or("none"));
+            tracing::warn!(
+                name,
+                error,
+                left_out,
+                "the closure of repeat ended before it reached a job with cron or every, retrying"
+            );
+        }
+        self.knows_all_jobs |= !lacks_job && !has_failed_run;
+        if lacks_job || is_cut_short && !self.knows_all_jobs {
+            let pause = self.backoff.next();
+            wakes.push(async move { sleep(pause).await }.boxed());
+        } else {
+            self.backoff = plan::backoff();
+        }
+        wakes
+    }
+}

@@ -1,0 +1,74 @@
+//! Finds calls that would get the stored values of another key, or of another function.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::PoisonError;
+
+use crate::acquire::ManagerInner;
+use crate::error::LockError;
+use crate::node::redis::keys;
+use crate::options::LockOptions;
+use crate::telemetry::SETTING_LINES;
+
+/// For how many keys a manager stores the function.
+const MOST_KEYS: usize = 1024;
+
+/// `L` and `{L}` have the same stored values. Earlier releases read them there, so they cannot move.
+pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Result<(), LockError> {
+    if !(options.is_job() || options.remember.is_some() || options.fenced) {
+        return Ok(());
+    }
+    let (name, prefix) = (options.name, &manager.quorum.prefix);
+    let mut all = options.keys.iter();
+    let Some(key) = all.find(|key| keys::is_alias(key.as_str(), prefix)) else {
+        return Ok(());
+    };
+    if options.has_braces_from_data {
+        let reason = "an argument has put it in braces, so it would get the values of another key; \
+                      remove them, or begin the template with text";
+        return Err(LockError::invalid_key(key, reason));
+    }
+    if SETTING_LINES.may_log(name, "braces").is_some() {
+        tracing::warn!(
+            name,
+            "a key in braces shares its stored values with the same key without them; use only one of the two"
+        );
+    }
+    Ok(())
+}
+
+/// Warns if another function with `remember` has used the key. It also compares the templates, because the other call
+/// with this key may be long ago, or on another replica.
+pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
+    let Some(remember) = &options.remember else {
+        return;
+    };
+    let (name, key) = (options.name, options.first_key().digest());
+    // A template of placeholders alone shows nothing about its keys.
+    let template = remember
+        .template
+        .filter(|template| template.contains(char::is_alphanumeric))
+        .map(|template| BuildHasherDefault::<DefaultHasher>::default().hash_one(template));
+    let others = {
+        // Nothing panics while it is locked.
+        let mut names = manager
+            .remembering
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if names.len() >= MOST_KEYS {
+            names.retain(|(is_template, _), _| *is_template);
+        }
+        [
+            names.insert((false, key), name),
+            template.and_then(|template| names.insert((true, template), name)),
+        ]
+    };
+    if let Some(other) = others.into_iter().flatten().find(|other| *other != name)
+        && SETTING_LINES.may_log(name, "shared result").is_some()
+    {
+        tracing::warn!(
+            name,
+            other,
+            "two functions with remember share a key, so one may return the result of the other; give each function its own key"
+        );
+    }
+}

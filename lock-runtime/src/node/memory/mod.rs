@@ -1,0 +1,316 @@
+//! A node in this process: the same semantics without a server. It is for first steps and for the tests of users.
+//!
+//! It follows tokio's clock. In a test with a paused clock, leases end exactly on time.
+
+mod state;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::future::ready;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::BoxFuture;
+
+use super::redis::admin::facts::{Found, Server};
+use super::redis::keys;
+use super::watch::Watches;
+use super::{
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeyState, LockOwner, Lookup,
+    MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request, Scan, Token,
+    VotingState, WaiterId, Watched,
+};
+use crate::token::FORCED;
+use crate::util::time;
+use crate::util::wall_clock::WallClock;
+use state::State;
+
+/// See the [module](self).
+pub(crate) struct MemoryNode {
+    name: Arc<str>,
+    is_available: AtomicBool,
+    pub(crate) clock: WallClock,
+    state: Arc<Mutex<State>>,
+    watches: Arc<Watches>,
+}
+
+const UNAVAILABLE: &str = "unavailable, because the manager is LockManager::unavailable()";
+
+impl MemoryNode {
+    pub(crate) fn new() -> Self {
+        Self::with_clock(WallClock::starting_at(SystemTime::now()))
+    }
+
+    pub(crate) fn with_clock(clock: WallClock) -> Self {
+        static COUNT: AtomicUsize = AtomicUsize::new(1);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        Self {
+            name: format!("memory-{number}").into(),
+            is_available: true.into(),
+            clock,
+            state: Arc::default(),
+            watches: Arc::default(),
+        }
+    }
+
+    /// A node that fails each request, for tests of an outage.
+    pub(crate) fn unavailable(number: usize) -> Self {
+        Self {
+            name: format!("unavailable-{number}").into(),
+            is_available: false.into(),
+            ..Self::new()
+        }
+    }
+
+    fn state(&self) -> Result<MutexGuard<'_, State>, NodeError> {
+        if !self.is_available.load(Ordering::Relaxed) {
+            return Err(UNAVAILABLE.into());
+        }
+        // Nothing panics while it is locked.
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = time::now();
+        state.locks.expire(now);
+        state.fences.expire(now);
+        state.records.expire(now);
+        state.results.expire(now);
+        Ok(state)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn forget_record(&self, key: &Arc<str>) {
+        if let Ok(mut state) = self.state() {
+            state.records.remove(key);
+        }
+    }
+
+    /// The same node as another process sees it. A test can cut that connection.
+    #[cfg(all(test, feature = "cron"))]
+    pub(crate) fn connection(&self) -> Self {
+        Self {
+            name: Arc::clone(&self.name),
+            is_available: true.into(),
+            clock: self.clock.clone(),
+            state: Arc::clone(&self.state),
+            watches: Arc::clone(&self.watches),
+        }
+    }
+
+    #[cfg(all(test, feature = "cron"))]
+    pub(crate) fn set_available(&self, is_available: bool) {
+        self.is_available.store(is_available, Ordering::Relaxed);
+    }
+
+    fn answer<T: Send + Sync + 'static>(
+        &self,
+        answer: impl FnOnce(&mut State) -> Result<T, NodeError>,
+    ) -> Pending<T> {
+        Box::pin(ready(self.state().and_then(|mut state| answer(&mut state))))
+    }
+
+    /// By how much the tick is later than the wall clock, if that is too much. A test may have advanced tokio's clock.
+    fn ahead(&self, job: &Job) -> Option<Duration> {
+        let now = self
+            .clock
+            .now()
+            .max(SystemTime::now())
+            .duration_since(UNIX_EPOCH)
+            .ok()?;
+        let ahead = Duration::from_millis(job.tick).saturating_sub(now);
+        (job.is_time && ahead > MOST_AHEAD).then_some(ahead)
+    }
+
+    fn execute(&self, request: &Request, position: usize) -> Result<Answer, NodeError> {
+        let Ownership { key, token, .. } = &*request.owner;
+        let mut state = self.state()?;
+        // The state is locked, so no release can come in between.
+        request.may_leave(position)?;
+        let owner = state.locks.get(key);
+        let is_ours = owner.is_some_and(|owner| token.is(&owner.0));
+        let other = owner.filter(|_| !is_ours).cloned();
+        match &request.action {
+            Action::Acquire { ttl, fence, lookup } => {
+                let (record, of_record) = match lookup {
+                    None => (None, 0),
+                    Some(Lookup::Result(recall)) => match state.result(key) {
+                        Some(result)
+                            if matches!(recall, Recall::First { .. }) && !result.was_cleared() =>
+                        {
+                            return Ok(Answer::Done(Kept::Result(result)));
+                        }
+                        Some(result) => (Some(Kept::Result(result.clone())), result.token),
+                        None => (None, 0),
+                    },
+                    Some(Lookup::Job(job)) => match (self.ahead(job), state.record(key)) {
+                        (Some(ahead), _) => return Ok(Answer::Ahead(ahead)),
+                        (None, Some(run)) if job.is_done(&run) => {
+                            return Ok(Answer::Done(Kept::Run(
+                                state.keep_alive(key, run, job.life)?,
+                            )));
+                        }
+                        (None, Some(run)) => (Some(Kept::Run(run.clone())), run.record.order.token),
+                        (None, None) => (None, 0),
+                    },
+                };
+                if let Some(owner) = other {
+                    return Ok(Answer::Held(owner));
+                }
+                if !is_ours || fence.is_some() {
+                    state.locks.set(key, token.owner(), *ttl)?;
+                }
+                let stored = state.store(fence.as_ref())?.max(of_record);
+                Ok(Answer::Granted { stored, record })
+            }
+            Action::Renew { ttl, fence, .. } => {
+                if let Some(owner) = other {
+                    return Ok(Answer::Held(owner));
+                }
+                state.locks.set(key, token.owner(), *ttl)?;
+                // A renewal also keeps its own token alive.
+                if let Some(fence) = fence
+                    && state.store(Some(fence))? == fence.token
+                {
+                    state.fences.set(&fence.key, fence.token, fence.ttl)?;
+                }
+                Ok(Answer::granted(0))
+            }
+            Action::RaiseFence(fence) if is_ours => state.store(Some(fence)).map(Answer::granted),
+            Action::RaiseFence(_) => Err("the lock is not ours there".into()),
+            Action::Look if is_ours => Ok(Answer::Held(token.owner())),
+            Action::Look => Ok(other.map_or(Answer::Free, Answer::Held)),
+            Action::Release {
+                keep,
+                was_held,
+                record,
+                ..
+            } => {
+                let is_stored = match record {
+                    Some(Kept::Run(record)) => state.store_record(key, record)?,
+                    Some(Kept::Result(result)) => state.store_result(key, result)?,
+                    None => true,
+                };
+                let was_forced = other
+                    .as_ref()
+                    .is_some_and(|owner| is_forced_from(owner, token));
+                if !was_forced && !is_ours {
+                    let is_free = record.is_some() && is_stored && other.is_none();
+                    return Ok(if is_free {
+                        Answer::Released { others_wait: false }
+                    } else {
+                        Answer::NotOurs
+                    });
+                }
+                let result = record.as_ref().and_then(Kept::result);
+                if is_ours && !is_stored && result.is_some_and(|result| result.keeps_lock) {
+                    return Ok(Answer::NotOurs);
+                }
+                let keep = keep.filter(|_| !was_forced);
+                if keep.is_some_and(|keep| state.locks.set(key, token.owner(), keep).is_ok()) {
+                    return Ok(Answer::Released { others_wait: false });
+                }
+                state.locks.remove(key);
+                drop(state);
+                // The holder does not watch its lock, so all watches are those of other processes.
+                let others_wait = *was_held && self.watches.changed(key);
+                Ok(if is_stored {
+                    Answer::Released { others_wait }
+                } else {
+                    Answer::NotOurs
+                })
+            }
+        }
+    }
+}
+
+/// Whether an operator has taken the lock from the owner of this token.
+fn is_forced_from(owner: &LockOwner, token: &Token) -> bool {
+    let before = owner.0.strip_prefix(FORCED);
+    before.is_some_and(|owner| token.is(owner))
+}
+
+impl fmt::Debug for MemoryNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemoryNode").finish_non_exhaustive()
+    }
+}
+
+impl Node for MemoryNode {
+    fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+
+    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+        let answer = self.execute(request, reply.node());
+        reply.send(answer);
+    }
+
+    /// All callers are in this process, which has a queue. So each of them is next.
+    fn watch(self: Arc<Self>, key: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {
+        let watch = self.watches.watch(&key);
+        self.answer(|state| {
+            Ok(Watched {
+                holder: state.holder(&key),
+                is_next: true,
+                watch: Some(watch),
+            })
+        })
+    }
+
+    fn ping(self: Arc<Self>, _: Deadline) -> Pending<()> {
+        self.answer(|_| Ok(()))
+    }
+
+    /// It loses nothing while its process lives.
+    fn voting_state(self: Arc<Self>, _: Deadline) -> Pending<VotingState> {
+        self.answer(|_| Ok(VotingState::Votes))
+    }
+
+    fn grant_vote(self: Arc<Self>, _: Arc<str>, _: Deadline) -> Pending<()> {
+        self.answer(|_| Ok(()))
+    }
+
+    fn inspect(self: Arc<Self>, key: Arc<str>, _: Deadline) -> Pending<KeyState> {
+        self.answer(|state| {
+            Ok(KeyState {
+                holder: state.holder(&key),
+                fence: state.fences.get(&keys::fence(&key)).copied(),
+                record: state.record(&key),
+                result: state.result(&key),
+                is_unreadable: false,
+                abstains: None,
+            })
+        })
+    }
+
+    fn force_release(
+        self: Arc<Self>,
+        request: Arc<ForceReleaseRequest>,
+    ) -> Pending<Option<Holder>> {
+        self.answer(|state| state.force_release(&request))
+    }
+
+    fn scan(
+        self: Arc<Self>,
+        scan: Arc<Scan>,
+    ) -> BoxFuture<'static, Result<BTreeSet<String>, NodeError>> {
+        self.answer(|state| {
+            let mut found = BTreeSet::new();
+            for key in state.locks.by_key.keys().chain(state.records.by_key.keys()) {
+                scan.add(&mut found, key);
+            }
+            Ok(found)
+        })
+    }
+
+    fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Server>> {
+        let found = match self.state() {
+            Ok(_) => Found::Embedded,
+            Err(error) => Found::Down(error.into()),
+        };
+        let name = Arc::clone(&self.name);
+        Box::pin(ready(vec![Server { name, found }]))
+    }
+}
+
+#[cfg(test)]
+mod tests;

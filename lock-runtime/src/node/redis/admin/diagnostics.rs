@@ -1,0 +1,292 @@
+//! Asks a server what a check needs to know, over the connection that locks use. The commands are short and change
+//! nothing.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redis::{FromRedisValue, Value};
+
+use super::facts::{Facts, Missing, Security};
+use crate::node::redis::commands::{ACQUIRE_JOB, ACQUIRE_RESULT, NOTHING};
+use crate::node::redis::config::{Place, ServerConfig};
+use crate::node::redis::connection::{Address, NOT_REDIS};
+use crate::node::redis::info::read_info;
+use crate::node::redis::keys;
+use crate::node::redis::server::Server;
+use crate::node::{NodeError, RefusalKind};
+
+/// How often the round trip is measured.
+const PINGS: usize = 5;
+
+/// The answer to a command, or the error of the server.
+type Answer = Result<Value, NodeError>;
+
+/// `slot`: a slot of the server, if it has only some.
+pub(in crate::node::redis) async fn diagnose(
+    server: &Server,
+    slot: Option<u16>,
+) -> Result<Facts, NodeError> {
+    let mut ping = redis::pipe();
+    ping.cmd("PING");
+    let mut round_trips = [Duration::ZERO; PINGS];
+    for round_trip in &mut round_trips {
+        let sent = Instant::now();
+        server.send_each(&ping).await?;
+        *round_trip = sent.elapsed();
+    }
+    round_trips.sort_unstable();
+
+    let mut questions = redis::pipe();
+    questions.cmd("INFO");
+    for name in ["appendfsync", "save"] {
+        questions.cmd("CONFIG").arg("GET").arg(name);
+    }
+    let mut answers = server.send_each(&questions).await?.into_iter();
+    let mut next = || answers.next().unwrap_or_else(|| Err(NOT_REDIS.into()));
+    let info = read::<String>(next()).map(|info| read_info(&info));
+    let mut setting = || {
+        let setting = read::<HashMap<String, String>>(next())?;
+        setting
+            .into_values()
+            .next()
+            .ok_or_else(|| "the server does not report it".into())
+    };
+    let (appendfsync, save) = (setting(), setting());
+
+    let lock = probe(&server.config.prefix, slot);
+    let has_jobs = has_jobs(server, &lock).await?;
+    let (missing, refuses_writes) = try_commands(server, &lock).await?;
+    Ok(Facts {
+        round_trip: round_trips[PINGS / 2],
+        voting: server.voting_state().await?,
+        security: security(&server.config),
+        needs_replicas: server.config.replicas,
+        info,
+        appendfsync,
+        save,
+        missing,
+        has_jobs,
+        refuses_writes,
+        no_tracking: server.tracks.as_ref().err().map(Arc::clone),
+    })
+}
+
+/// Whether jobs or `remember` have used this server since it started. Then it knows their script. Without its
+/// other keys and its arguments, the script fails and changes nothing. Some services refuse a script without a key.
+async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
+    /// The scripts for jobs in 8cbbeeb and for results in ae43821, whose processes may share the server.
+    const RELEASED: [&str; 2] = [
+        "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
+        "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
+    ];
+    let mut questions = redis::pipe();
+    for script in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()]
+        .into_iter()
+        .chain(RELEASED)
+    {
+        questions.cmd("EVALSHA").arg(script).arg(1).arg(lock);
+    }
+    let answers = server.send_each(&questions).await?;
+    let has_run = |answer: &Answer| match answer {
+        Err(NodeError::Refused(refusal)) => {
+            refusal.kind == RefusalKind::Other && refusal.text.starts_with("ERR")
+        }
+        _ => false,
+    };
+    Ok(answers.iter().any(has_run))
+}
+
+fn read<T: FromRedisValue>(answer: Answer) -> Result<T, Arc<str>> {
+    redis::from_redis_value(answer.map_err(NodeError::into_text)?).map_err(|_| NOT_REDIS.into())
+}
+
+fn security(config: &ServerConfig) -> Security {
+    let is_local = |address: &Address| match address {
+        Address::Unix(_) => true,
+        Address::Tcp(host, _) => {
+            let address = host.parse::<IpAddr>();
+            host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+        }
+    };
+    let hosts = match &config.place {
+        Place::Server(address) => std::slice::from_ref(address),
+        Place::Sentinels(sentinels) => &sentinels.hosts,
+        Place::Cluster(hosts) => hosts,
+    };
+    if config.tls.is_some() {
+        Security::Tls
+    } else if hosts.iter().all(is_local) {
+        Security::Local
+    } else {
+        Security::Plain
+    }
+}
+
+/// Finds missing commands and permissions, and returns why the server refuses writes. A server checks the permission
+/// before it executes a command. So a command that changes nothing is enough.
+async fn try_commands(
+    server: &Server,
+    lock: &str,
+) -> Result<(Vec<Missing>, Option<Arc<str>>), NodeError> {
+    let config = &*server.config;
+    let fence = keys::fence(lock);
+    let mut commands = redis::pipe();
+    let mut tried = Vec::new();
+    // `key`: the key that the command needs a permission for.
+    let mut try_one = |name: &'static str, key: Option<&str>, arguments: &[&str]| {
+        let mut words = name.split('|');
+        let command = commands.cmd(&words.next().unwrap_or_default().to_uppercase());
+        command.arg(words.collect::<Vec<_>>()).arg(arguments);
+        tried.push((name, key.map(|key| key_rule(&config.prefix, key))));
+    };
+    for key in [lock, &*fence] {
+        try_one("get", Some(key), &[key]);
+        // The key does not exist, so `XX` sets nothing.
+        try_one("set", Some(key), &[key, "", "XX", "PX", "1"]);
+    }
+    let key = Some(lock);
+    try_one("del", key, &[lock]);
+    try_one("pttl", key, &[lock]);
+    try_one("pexpire", key, &[lock, "1"]);
+    try_one("eval", key, &[NOTHING.source, "1", lock]);
+    if server.loads_scripts {
+        try_one("evalsha", key, &[NOTHING.hash(), "1", lock]);
+    }
+    try_one("script|load", None, &[NOTHING.source]);
+    try_one("client|caching", None, &["NO"]);
+    try_one("time", None, &[]);
+    if config.replicas > 0 {
+        try_one("wait", None, &["0", "1"]);
+    }
+    if config.cluster.is_some() {
+        try_one("cluster|info", None, &[]);
+        // It applies to the next command on the connection, so that one has to be ours.
+        try_one("asking", None, &[]);
+    }
+    try_one("ping", None, &[]);
+    let mut all_missing = Vec::new();
+    let mut refuses_writes = None;
+    for ((name, key_rule), answer) in tried.into_iter().zip(server.send_each(&commands).await?) {
+        let Err(NodeError::Refused(refusal)) = answer else {
+            continue;
+        };
+        match missing(&refusal.kind, name, key_rule) {
+            Some(missing) if all_missing.contains(&missing) => {}
+            Some(missing) => all_missing.push(missing),
+            None if name == "set" && !is_redirect(&refusal.kind) => {
+                refuses_writes.get_or_insert_with(|| Arc::clone(&refusal.text));
+            }
+            None => {}
+        }
+    }
+    Ok((all_missing, refuses_writes))
+}
+
+/// A key that nothing is ever stored under, in this slot.
+fn probe(prefix: &str, slot: Option<u16>) -> String {
+    let probe = [prefix, keys::PROBE].concat();
+    match slot {
+        Some(slot) if keys::tag(&probe).is_none() => keys::numbered(&format!("{probe}:"), slot),
+        _ => probe,
+    }
+}
+
+/// The slots have changed in the meantime.
+fn is_redirect(kind: &RefusalKind) -> bool {
+    matches!(
+        kind,
+        RefusalKind::Moved(_) | RefusalKind::Ask(_) | RefusalKind::TryAgain
+    )
+}
+
+fn missing(kind: &RefusalKind, command: &str, key_rule: Option<String>) -> Option<Missing> {
+    let rule = match kind {
+        RefusalKind::UnknownCommand => return Some(Missing::Command(command.into())),
+        RefusalKind::CommandNotPermitted => None,
+        RefusalKind::KeyNotPermitted => key_rule,
+        _ => return None,
+    };
+    Some(Missing::Permission(
+        rule.unwrap_or_else(|| ["+", command].concat()).into(),
+    ))
+}
+
+/// The ACL rule that permits this key and all similar ones.
+fn key_rule(prefix: &str, key: &str) -> String {
+    let brace = if key.starts_with(prefix) { "" } else { "{" };
+    let mut rule = format!("~{brace}");
+    for letter in prefix.chars() {
+        if "*?[]^\\".contains(letter) {
+            rule.push('\\');
+        }
+        rule.push(letter);
+    }
+    rule.push('*');
+    rule
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_probed_key_is_in_a_slot_of_the_server() {
+        for prefix in ["", "shop:", "a{b", "a}b", "{}x", "}{"] {
+            for slot in [0, 1, 5460, 16_383] {
+                let probe = probe(prefix, Some(slot));
+                assert_eq!(keys::slot(&probe), slot, "{probe}");
+            }
+        }
+        // All keys with this prefix are in one slot.
+        let tagged = probe("{shop}:", Some(7));
+        assert_eq!(tagged, probe("{shop}:", None));
+    }
+
+    #[test]
+    fn special_characters_of_the_prefix_are_escaped() {
+        assert_eq!(key_rule("shop:{eu}", "shop:{eu}x"), "~shop:{eu}*");
+        assert_eq!(key_rule("shop:", "{shop:x}:fence"), "~{shop:*");
+        assert_eq!(key_rule(r"a*b?[c]\", r"a*b?[c]\x"), r"~a\*b\?\[c\]\\*");
+    }
+
+    /// With errors of Redis 6.2, 7.0 and 7.4.
+    #[test]
+    fn missing_permissions_are_shown_as_acl_rules() {
+        let permission = |rule: &str| Some(Missing::Permission(rule.into()));
+        for (reason, expected) in [
+            (
+                "NOPERM this user has no permissions to run the 'set' command or its subcommand",
+                permission("+set"),
+            ),
+            (
+                "NOPERM User locks has no permissions to run the 'set' command",
+                permission("+set"),
+            ),
+            (
+                "NOPERM this user has no permissions to access one of the keys used as arguments",
+                permission("~shop:*"),
+            ),
+            (
+                "NOPERM No permissions to access a key",
+                permission("~shop:*"),
+            ),
+            (
+                "ERR unknown command 'SET'",
+                Some(Missing::Command("set".into())),
+            ),
+            (
+                "OOM command not allowed when used memory > 'maxmemory'.",
+                None,
+            ),
+        ] {
+            let found = missing(
+                &RefusalKind::read(reason),
+                "set",
+                Some("~shop:*".to_owned()),
+            );
+            assert_eq!(found, expected, "{reason}");
+        }
+    }
+}

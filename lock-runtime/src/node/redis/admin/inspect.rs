@@ -1,0 +1,105 @@
+//! Reads what a node stores about a lock, and changes nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::{Pipeline, Value};
+
+use crate::node::redis::cluster::Servers;
+use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::keys;
+use crate::node::{
+    Deadline, Holder, KeptRecord, KeptResult, KeyState, LockOwner, NodeError, Record,
+};
+
+/// The holder, and whether the vote of its server counts.
+pub(in crate::node::redis) async fn lock(
+    servers: &Servers,
+    key: &str,
+    deadline: Deadline,
+) -> Result<KeyState, NodeError> {
+    let mut route = servers.route(key, true);
+    let (server, answers) = route.send(&value_and_ttl(key), deadline).await?;
+    let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let [owner, ttl] = &*answers else {
+        return Err(NOT_REDIS.into());
+    };
+    Ok(KeyState {
+        holder: holder(owner, ttl)?,
+        abstains: match server.guard.votes() {
+            Err(NodeError::Abstains(remaining)) => Some(remaining),
+            _ => None,
+        },
+        ..KeyState::default()
+    })
+}
+
+/// The lock, and the keys next to it.
+pub(in crate::node::redis) async fn all(
+    servers: &Servers,
+    key: &str,
+    deadline: Deadline,
+) -> Result<KeyState, NodeError> {
+    let lock = lock(servers, key, deadline).await?;
+    // In requests of their own, because the keys can be on two servers while their slot moves.
+    let ask = |sibling: &str| {
+        let questions = value_and_ttl(sibling);
+        async move {
+            let (_, answers) = servers.route(key, true).send(&questions, deadline).await?;
+            Ok::<_, NodeError>(answers)
+        }
+    };
+    let fence = stored(&ask(&keys::fence(key)).await?, |text, _| {
+        str::from_utf8(text).ok()?.parse().ok()
+    });
+    let record = stored(&ask(&keys::record(key)).await?, |text, left| {
+        let record = Arc::new(Record::read(text).ok()?);
+        Some(KeptRecord { record, left })
+    });
+    let result = stored(&ask(&keys::result(key)).await?, KeptResult::read);
+    Ok(KeyState {
+        is_unreadable: record == Some(None) || result == Some(None),
+        fence: fence.flatten(),
+        record: record.flatten(),
+        result: result.flatten(),
+        ..lock
+    })
+}
+
+fn value_and_ttl(key: &str) -> Pipeline {
+    let mut questions = redis::pipe();
+    questions.cmd("GET").arg(key).cmd("PTTL").arg(key);
+    questions
+}
+
+/// Reads a record from the answers to `GET` and `PTTL`. `None`: the key does not exist.
+fn stored<T: Default>(
+    answers: &[Result<Value, NodeError>],
+    read: impl FnOnce(&[u8], Duration) -> T,
+) -> Option<T> {
+    match answers {
+        [Ok(Value::BulkString(text)), Ok(Value::Int(left))] => Some(read(
+            text,
+            Duration::from_millis(u64::try_from(*left).unwrap_or(0)),
+        )),
+        // The key exists, but its value is no string.
+        [Err(_), Ok(Value::Int(-1..))] => Some(T::default()),
+        _ => None,
+    }
+}
+
+/// From the value of the lock, and the answer to `PTTL`.
+pub(in crate::node::redis) fn holder(
+    owner: &Value,
+    ttl: &Value,
+) -> Result<Option<Holder>, NodeError> {
+    match (owner, ttl) {
+        // -2: the lock expired between the two questions. -1: it has no TTL.
+        (Value::Nil, _) | (Value::BulkString(_), Value::Int(-2)) => Ok(None),
+        (Value::BulkString(owner), Value::Int(millis)) => Ok(Some(Holder {
+            owner: LockOwner(owner.as_slice().into()),
+            remaining: u64::try_from(*millis).ok().map(Duration::from_millis),
+        })),
+        _ => Err(NOT_REDIS.into()),
+    }
+}

@@ -1,0 +1,100 @@
+//! Finds the keys of locks and jobs with `SCAN`, on each primary of a node.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join_all;
+use redis::Value;
+
+use crate::node::redis::cluster::Servers;
+use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::keys;
+use crate::node::redis::server::Server;
+use crate::node::{Deadline, NodeError, RefusalKind, Scan};
+
+/// So many of the longest keys fit into one answer.
+const PAGE: usize = 500;
+
+/// Renewals use the same connection, so only a few requests may be ahead of them.
+const AT_A_TIME: usize = 64;
+
+pub(in crate::node::redis) async fn all(
+    servers: &Servers,
+    scan: &Scan,
+) -> Result<BTreeSet<String>, NodeError> {
+    let deadline = || Deadline::within(scan.timeout);
+    let pattern = pattern(&scan.start);
+    let mut found = BTreeSet::new();
+    for share in servers.wait_for_shares(&scan.start, deadline()).await? {
+        // A cursor is only valid on the server that has returned it.
+        let server = share.server.server(deadline()).await?;
+        let mut cursor = 0;
+        loop {
+            let (next, names) = deadline().limit(page(&server, cursor, &pattern)).await?;
+            let mut candidates = Vec::new();
+            for name in names.iter().filter_map(|name| str::from_utf8(name).ok()) {
+                for job in keys::jobs_of_record(name) {
+                    scan.add(&mut found, job);
+                }
+                // A service with a longer prefix has a key for its votes too.
+                if scan.needs(&found, name)
+                    && !name.contains(keys::VOTES)
+                    && keys::reserved(name, "").is_none()
+                {
+                    candidates.push(name);
+                }
+            }
+            for names in candidates.chunks(AT_A_TIME) {
+                let answers =
+                    try_join_all(names.iter().map(|name| is_lock(servers, name, deadline())));
+                for (name, is_lock) in names.iter().zip(deadline().limit(answers).await?) {
+                    if is_lock {
+                        scan.add(&mut found, name);
+                    }
+                }
+            }
+            if next == 0 {
+                break;
+            }
+            cursor = next;
+        }
+    }
+    Ok(found)
+}
+
+/// The key of a record has a brace before the prefix. With a leading `*`, one pass finds locks and records.
+fn pattern(start: &str) -> String {
+    let mut pattern = String::from("*");
+    for character in start.chars() {
+        if matches!(character, '*' | '?' | '[' | '\\') {
+            pattern.push('\\');
+        }
+        pattern.push(character);
+    }
+    pattern + "*"
+}
+
+async fn page(
+    server: &Server,
+    cursor: u64,
+    pattern: &str,
+) -> Result<(u64, Vec<Vec<u8>>), NodeError> {
+    let mut command = redis::cmd("SCAN");
+    command.arg(cursor).arg("MATCH").arg(pattern);
+    match server.send(command.arg("COUNT").arg(PAGE)).await {
+        Ok(answer) => redis::from_redis_value(answer).map_err(|_| NOT_REDIS.into()),
+        Err(error) if error.refusal() == Some(&RefusalKind::CommandNotPermitted) => {
+            Err("its user may not list keys; log in as an operator whose ACL rule has +scan".into())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn is_lock(servers: &Servers, key: &str, deadline: Deadline) -> Result<bool, NodeError> {
+    let mut command = redis::pipe();
+    command
+        .cmd("EVAL")
+        .arg(include_str!("../scripts/is_lock.lua"));
+    command.arg(1).arg(key);
+    let (_, mut answers) = servers.route(key, true).send(&command, deadline).await?;
+    Ok(answers.pop().transpose()? == Some(Value::Int(1)))
+}

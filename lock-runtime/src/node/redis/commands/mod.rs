@@ -1,0 +1,316 @@
+//! The commands and scripts for locks.
+
+pub(in crate::node) mod encoder;
+mod pairs;
+pub(in crate::node) mod refusal;
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use super::keys;
+use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, Recall, Request};
+use encoder::Packed;
+
+/// A script. It is called by its hash, or by its text if the server does not know the hash.
+pub(super) struct Script {
+    pub(super) source: &'static str,
+    hash: LazyLock<String>,
+}
+
+impl Script {
+    pub(super) fn hash(&self) -> &str {
+        &self.hash
+    }
+
+    /// The beginning of its command.
+    fn call(&self, with_text: bool) -> Packed {
+        let (name, script) = if with_text {
+            ("EVAL", self.source)
+        } else {
+            ("EVALSHA", self.hash())
+        };
+        let mut command = command(name);
+        command.arg(script);
+        command
+    }
+}
+
+/// A script begins with the functions that it needs from `scripts/shared`.
+macro_rules! scripts {
+    ($($name:ident = $file:literal $(with $($shared:literal),+)?;)+) => {$(
+        pub(super) static $name: Script = Script {
+            source: concat!(
+                $($(include_str!(concat!("../scripts/shared/", $shared, ".lua")),)+)?
+                include_str!(concat!("../scripts/", $file))
+            ),
+            hash: LazyLock::new(|| redis::Script::new($name.source).get_hash().to_owned()),
+        };
+    )+};
+}
+
+scripts! {
+    ACQUIRE = "acquire.lua";
+    ACQUIRE_FENCED = "acquire_fenced.lua" with "keys", "take";
+    ACQUIRE_JOB = "acquire_job.lua" with "keys", "take", "record";
+    ACQUIRE_RESULT = "acquire_result.lua" with "keys", "take", "result";
+    FORCE_RELEASE = "force_release.lua" with "keys";
+    NATIVE_RELEASE = "native_release.lua";
+    NOTHING = "nothing.lua";
+    RAISE_FENCE = "raise_fence.lua" with "keys";
+    RELEASE = "release.lua";
+    RELEASE_JOB = "release_job.lua" with "keys", "free", "record";
+    RELEASE_RESULT = "release_result.lua" with "keys", "free", "result";
+    RENEW = "renew.lua";
+}
+
+/// How a request is written for a server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Form {
+    /// `SET` supports `NX` together with `GET`.
+    pub(super) has_set_nx_get: bool,
+    /// The server does not know the hashes of the scripts.
+    pub(super) with_text: bool,
+    /// A release lists the mark of waiting processes among its keys, as some servers require. Then a server can refuse
+    /// the whole release because of the mark. Otherwise the script only tries to delete the mark.
+    pub(super) declares_mark: bool,
+    /// The request is two commands.
+    pub(super) pair: Option<Pair>,
+}
+
+impl Form {
+    /// Differs for each form.
+    pub(super) fn number(self) -> u8 {
+        u8::from(self.has_set_nx_get)
+            | u8::from(self.with_text) << 1
+            | u8::from(self.declares_mark) << 2
+            | self.pair.map_or(0, |pair| pair as u8 + 1) << 3
+    }
+}
+
+/// Two commands that are sent together.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pair {
+    /// An acquire, and `PTTL` of its lock.
+    Remaining,
+    /// A release with `DELEX` (Redis 8.4 and later), and `DEL` of the mark of waiting processes.
+    Delex,
+    /// The same with `DELIFEQ` (Valkey 9.0 and later).
+    Delifeq,
+}
+
+pub(super) fn command_for(request: &Request, form: Form) -> Packed {
+    let (key, token) = (&*request.owner.key, &request.owner.token);
+    let (name, condition) = match form.pair {
+        None => return single(request, form),
+        Some(Pair::Remaining) => {
+            let mut commands = single(request, form);
+            commands.command("PTTL").arg(key);
+            return commands;
+        }
+        Some(Pair::Delex) => ("DELEX", Some("IFEQ")),
+        Some(Pair::Delifeq) => ("DELIFEQ", None),
+    };
+    let mut commands = command(name);
+    commands.arg(key).arg(condition).arg(token);
+    commands.command("DEL").arg(keys::waiting_in_parts(key));
+    commands
+}
+
+fn single(request: &Request, form: Form) -> Packed {
+    let with_text = form.with_text;
+    let (key, token) = (&*request.owner.key, &request.owner.token);
+    let call = |script: &Script, ttl: Option<Duration>, fence: Option<&Fence>| {
+        let mut command = script.call(with_text);
+        command.arg(1 + u64::from(fence.is_some()));
+        command.arg(key).arg(fence.map(|fence| &*fence.key));
+        command.arg(token).arg(ttl.map(whole_millis));
+        if let Some(fence) = fence {
+            command.arg(fence.token).arg(whole_millis(fence.ttl));
+        }
+        command
+    };
+    match &request.action {
+        Action::Acquire {
+            ttl,
+            fence: Some(fence),
+            lookup: Some(lookup),
+        } => acquire_unless_done(request, *ttl, fence, *lookup, with_text),
+
+        Action::Acquire {
+            ttl, fence: None, ..
+        } if form.has_set_nx_get => {
+            let mut command = command("SET");
+            command.arg(key).arg(token).arg("NX");
+            command.arg("PX").arg(whole_millis(*ttl)).arg("GET");
+            command
+        }
+        Action::Acquire {
+            ttl, fence: None, ..
+        } => call(&ACQUIRE, Some(*ttl), None),
+        Action::Acquire { ttl, fence, .. } => call(&ACQUIRE_FENCED, Some(*ttl), fence.as_ref()),
+        Action::Renew { ttl, fence, .. } => call(&RENEW, Some(*ttl), fence.as_ref()),
+        Action::RaiseFence(fence) => call(&RAISE_FENCE, None, Some(fence)),
+        Action::Release {
+            keep,
+            was_held,
+            record,
+            ..
+        } => release(request, *keep, *was_held, record.as_ref(), form),
+        Action::Look => {
+            let mut command = command("GET");
+            command.arg(key);
+            command
+        }
+    }
+}
+
+fn acquire_unless_done(
+    request: &Request,
+    ttl: Duration,
+    fence: &Fence,
+    lookup: Lookup,
+    with_text: bool,
+) -> Packed {
+    let (key, token) = (&*request.owner.key, &request.owner.token);
+    let (script, record) = match lookup {
+        Lookup::Job(_) => (&ACQUIRE_JOB, keys::record(key)),
+        Lookup::Result(_) => (&ACQUIRE_RESULT, keys::result(key)),
+    };
+    let mut command = script.call(with_text);
+    command.arg(3).arg(key).arg(&*fence.key).arg(&*record);
+    command.arg(token).arg(whole_millis(ttl));
+    command.arg(fence.token).arg(whole_millis(fence.ttl));
+    match lookup {
+        Lookup::Job(job) => {
+            command.arg(&*format!("{:020}", job.tick));
+            match job.counts {
+                Counts::Always => command.arg("always"),
+                Counts::For(time) => command.arg(whole_millis(time)),
+                Counts::Never => command.arg("never"),
+            };
+            command.arg(whole_millis(job.life));
+            command.arg(job.is_time.then_some(whole_millis(MOST_AHEAD)))
+        }
+        Lookup::Result(recall) => {
+            let (name, room) = match recall {
+                Recall::First { room } => ("first", room),
+                Recall::Over => ("over", None),
+                Recall::Clear => ("clear", None),
+            };
+            let limit = request.owner.result_limit.get();
+            command
+                .arg(name)
+                .arg(limit.map_or(u64::MAX, |limit| limit.bytes as u64));
+            command.arg(room.map(|room| room as u64))
+        }
+    };
+    command
+}
+
+fn release(
+    request: &Request,
+    keep: Option<Duration>,
+    was_held: bool,
+    record: Option<&Kept>,
+    form: Form,
+) -> Packed {
+    let (key, token) = (&*request.owner.key, &request.owner.token);
+    let mark = was_held.then(|| keys::waiting_in_parts(key)).flatten();
+    let declared = mark.filter(|_| form.declares_mark);
+    let undeclared = mark.filter(|_| !form.declares_mark);
+    let call = |script: &Script, with_text: bool, keys: &[&str]| {
+        let mut command = script.call(with_text);
+        command.arg(keys.len() as u64 + u64::from(declared.is_some()));
+        for key in keys {
+            command.arg(*key);
+        }
+        command.arg(declared).arg(token);
+        command
+    };
+    let mut command;
+    match record {
+        None => {
+            command = call(&RELEASE, form.with_text, &[key]);
+            command.arg(keep.map(whole_millis).or(undeclared.map(|_| 0)));
+        }
+        // It always has the text of the script. Otherwise, the first release on a server would be sent twice, and
+        // another request could arrive in between.
+        Some(Kept::Run(kept)) => {
+            command = call(&RELEASE_JOB, true, &[key, &keys::record(key)]);
+            command
+                .arg(&*kept.record.text())
+                .arg(whole_millis(kept.left));
+        }
+        // The first one on a server is sent twice, because the server does not know the script. The lock stays until then.
+        Some(Kept::Result(result)) => {
+            let keys = [key, &keys::fence(key), &keys::result(key)];
+            command = call(&RELEASE_RESULT, form.with_text, &keys);
+            command.arg(&*result.text());
+            command
+                .arg(whole_millis(result.left))
+                .arg(if result.keeps_lock {
+                    2
+                } else {
+                    u64::from(result.is_chosen)
+                });
+        }
+    }
+    command.arg(undeclared);
+    command
+}
+
+fn command(name: &str) -> Packed {
+    let mut command = Packed::default();
+    command.command(name);
+    command
+}
+
+/// Redis counts in milliseconds, and does not accept 0.
+pub(super) fn whole_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros().div_ceil(1000))
+        .unwrap_or(u64::MAX)
+        .max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing;
+
+    /// Only jobs with `every` or `tick` send more.
+    #[test]
+    fn a_plain_lock_costs_two_short_commands() {
+        let owner = testing::owner("order:1");
+        let token = String::from_utf8(owner.token.owner().0.to_vec()).expect("digits");
+        let words = |request: &Request| {
+            let form = Form {
+                has_set_nx_get: true,
+                with_text: false,
+                declares_mark: true,
+                pair: None,
+            };
+            let words =
+                redis::parse_redis_value(command_for(request, form).bytes()).expect("an array");
+            redis::from_redis_value::<Vec<String>>(words)
+                .expect("text")
+                .join(" ")
+        };
+        let acquire = testing::acquire(&owner, Duration::from_secs(30));
+        let expected = format!("SET order:1 {token} NX PX 30000 GET");
+        assert_eq!(words(&acquire), expected);
+        let release = testing::release(&owner, None);
+        let hash = RELEASE.hash();
+        let mark = "{order:1}:lock-waits";
+        let expected = format!("EVALSHA {hash} 2 order:1 {mark} {token}");
+        assert_eq!(words(&release), expected);
+    }
+
+    #[test]
+    fn milliseconds_are_rounded_up_and_never_zero() {
+        assert_eq!(whole_millis(Duration::ZERO), 1);
+        assert_eq!(whole_millis(Duration::from_nanos(1)), 1);
+        assert_eq!(whole_millis(Duration::from_micros(1_001)), 2);
+        assert_eq!(whole_millis(Duration::from_millis(500)), 500);
+        assert_eq!(whole_millis(Duration::MAX), u64::MAX);
+    }
+}

@@ -1,0 +1,77 @@
+//! Requests that are faster as [two commands](Pair).
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use redis::Value;
+
+use super::Pair;
+use crate::node::redis::connection::{QueuedRequest, text};
+use crate::node::redis::keys;
+use crate::node::redis::server::Server;
+use crate::node::{Action, RefusalKind, Request};
+
+impl Server {
+    pub(in crate::node::redis) fn pair_for(&self, queued: &QueuedRequest) -> Option<Pair> {
+        let Request { action, owner, .. } = &*queued.request;
+        match action {
+            // `ASKING` counts for one command.
+            Action::Acquire { .. } if !queued.is_asking => {
+                owner.remaining.get().map(|_| Pair::Remaining)
+            }
+            // If the script has to follow, the next acquire can overtake it. So a release that will need the script begins
+            // with it. In a Cluster, that is any release, because its slot may be moving.
+            Action::Release {
+                keep: None,
+                was_held: true,
+                is_retry: false,
+                record: None,
+            } => self.native_release.filter(|_| {
+                self.config.cluster.is_none()
+                    && self.declares_marks.load(Relaxed)
+                    && !self.refuses_native_release.load(Relaxed)
+                    && !owner.was_replaced.load(Relaxed)
+                    && keys::waiting_in_parts(&owner.key).is_some()
+            }),
+            _ => None,
+        }
+    }
+
+    /// The answer that one command would have given. `None`: that command has to be sent.
+    pub(in crate::node::redis) fn merge(
+        &self,
+        request: &Request,
+        [first, second]: [Value; 2],
+    ) -> Option<Value> {
+        if let Action::Acquire { .. } = request.action {
+            if let (Some(remaining), Value::Int(millis)) = (request.owner.remaining.get(), second)
+                && is_held(&first)
+            {
+                // -1: the lock has no TTL. -2: it has ended between the two commands.
+                let left = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+                remaining.get_or_init(|| (millis != -1).then_some(left));
+            }
+            return Some(first);
+        }
+        if first == Value::Int(1) {
+            return Some(Value::Int(if second == Value::Int(1) { 2 } else { 1 }));
+        }
+        if let Err(error) = first.extract_error()
+            && let RefusalKind::UnknownCommand | RefusalKind::CommandNotPermitted =
+                RefusalKind::read(&text(&error))
+        {
+            self.refuses_native_release.store(true, Relaxed);
+        }
+        // Only the script deletes the mark of a forced release.
+        None
+    }
+}
+
+fn is_held(answer: &Value) -> bool {
+    match answer {
+        Value::Array(words) => {
+            matches!(words.first(), Some(Value::BulkString(kind)) if kind == b"held")
+        }
+        answer => matches!(answer, Value::BulkString(_)),
+    }
+}

@@ -1,0 +1,251 @@
+//! The keys that a node stores next to a lock. In a Redis Cluster, they are in the same slot as the lock.
+
+use std::sync::Arc;
+
+/// The number of slots in a Redis Cluster.
+pub(crate) const SLOTS: u16 = 16_384;
+
+/// After the prefix: a server stores here that its vote counts.
+pub(crate) const VOTES: &str = "lock-runtime:votes";
+
+/// After the prefix: `check` uses this key to test permissions. Nothing is stored there.
+pub(crate) const PROBE: &str = "lock-runtime:check";
+
+const FENCE: &str = ":fence";
+
+const WAITING: &str = ":lock-waits";
+
+const RECORD: &str = ":lock-record";
+
+const RESULT: &str = ":lock-result";
+
+/// Why this key cannot be a lock, if nodes store something else there. This is checked for every lock, so it is quick.
+pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
+    let is = |suffix| key.contains(suffix) && is_sibling(&[prefix, key].concat(), suffix);
+    if key == VOTES {
+        Some("the lock nodes use it themselves; use another key")
+    } else if key == PROBE {
+        Some("`check` uses it to test permissions; use another key")
+    } else if is(FENCE) {
+        Some("it stores the fencing tokens of another lock; use another key")
+    } else if key.ends_with(WAITING) && is(WAITING) {
+        Some("it marks another lock that processes wait for; use another key")
+    } else if is(RESULT) {
+        Some("it stores the result of another lock; use another key")
+    } else if is(RECORD) {
+        Some("it stores the last run of a job; use another key")
+    } else {
+        None
+    }
+}
+
+/// Whether this lock is `{L}`, and has the same fencing token, record and result as the lock `L`.
+pub(crate) fn is_alias(key: &str, prefix: &str) -> bool {
+    if !key.ends_with('}') {
+        return false;
+    }
+    let lock = [prefix, key].concat();
+    let inner = lock
+        .strip_prefix('{')
+        .and_then(|rest| rest.strip_suffix('}'));
+    tag(&lock).is_some()
+        && inner.is_some_and(|inner| tag(inner).is_none() && slot(inner) == slot(&lock))
+}
+
+/// The key that stores the fencing token of a lock.
+pub(crate) fn fence(lock: &str) -> Arc<str> {
+    in_slot_of(lock, FENCE).into()
+}
+
+/// The key that stores the last successful run of a job.
+pub(in crate::node) fn record(lock: &str) -> String {
+    in_slot_of(lock, RECORD)
+}
+
+/// The locks for which [`record`] returns this key. `a` and `{a}` have the same one.
+pub(super) fn jobs_of_record(key: &str) -> impl Iterator<Item = &str> {
+    let lock = key.rsplit_once(RECORD).map(|(lock, _)| lock);
+    let untagged = lock.and_then(|lock| lock.strip_prefix('{')?.strip_suffix('}'));
+    untagged
+        .into_iter()
+        .chain(lock)
+        .filter(move |lock| record(lock) == key)
+}
+
+/// The key that stores the result of a function with `remember`.
+pub(super) fn result(lock: &str) -> String {
+    in_slot_of(lock, RESULT)
+}
+
+fn in_slot_of(lock: &str, suffix: &str) -> String {
+    if tag(lock).is_some() {
+        return [lock, suffix].concat();
+    }
+    let tagged = ["{", lock, "}", suffix].concat();
+    if tag(&tagged) == Some(lock) || slot(&tagged) == slot(lock) {
+        return tagged;
+    }
+    // The braces in the name of the lock would end the new tag too early.
+    numbered(&[lock, suffix, ":"].concat(), slot(lock))
+}
+
+/// Whether [`in_slot_of`] returns this key for some lock.
+fn is_sibling(key: &str, suffix: &str) -> bool {
+    if let Some(lock) = key.strip_suffix(suffix) {
+        let untagged = || lock.strip_prefix('{')?.strip_suffix('}');
+        return tag(lock).is_some()
+            || untagged().is_some_and(|lock| in_slot_of(lock, suffix) == key);
+    }
+    let is_numbered = |(lock, number): (&str, &str)| {
+        number.bytes().all(|byte| byte.is_ascii_digit()) && in_slot_of(lock, suffix) == key
+    };
+    key.rsplit_once(&[suffix, ":"].concat())
+        .is_some_and(is_numbered)
+}
+
+/// The key that exists while other processes wait for a lock. `None`: braces in the name would put it into another
+/// slot.
+pub(super) fn waiting(lock: &str) -> Option<String> {
+    waiting_in_parts(lock).map(|parts| parts.concat())
+}
+
+pub(super) fn waiting_in_parts(lock: &str) -> Option<[&str; 4]> {
+    if tag(lock).is_some() {
+        Some(["", lock, "", WAITING])
+    } else if lock.contains('}') {
+        None
+    } else {
+        Some(["{", lock, "}", WAITING])
+    }
+}
+
+/// Appends the first number that puts the name into this slot. One in 16,384 numbers does.
+pub(crate) fn numbered(name: &str, wanted: u16) -> String {
+    // Locks wait for this, so only the digits are hashed for each number.
+    let hashed = crc16(0, name.as_bytes());
+    let fits = |number: &u32| {
+        crc16(hashed, itoa::Buffer::new().format(*number).as_bytes()) % SLOTS == wanted
+    };
+    let number = (0..u32::MAX).find(fits).unwrap_or(0);
+    format!("{name}{number}")
+}
+
+/// The part of a key that is hashed, if it is not the whole key: the text between the first `{` and the next `}`.
+pub(crate) fn tag(key: &str) -> Option<&str> {
+    let (_, rest) = key.split_once('{')?;
+    let (tag, _) = rest.split_once('}')?;
+    (!tag.is_empty()).then_some(tag)
+}
+
+pub(crate) fn slot(key: &str) -> u16 {
+    crc16(0, tag(key).unwrap_or(key).as_bytes()) % SLOTS
+}
+
+/// CRC-16/XMODEM, the hash of Redis Cluster. `before`: the hash of the bytes before these.
+fn crc16(before: u16, bytes: &[u8]) -> u16 {
+    bytes.iter().fold(before, |crc, byte| {
+        (0..8).fold(crc ^ u16::from(*byte) << 8, |crc, _| {
+            (crc << 1) ^ if crc >> 15 == 1 { 0x1021 } else { 0 }
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The check value of CRC-16/XMODEM, and the answers of Redis 7.0 to `CLUSTER KEYSLOT`.
+    #[test]
+    fn slots_are_the_same_as_on_a_server() {
+        assert_eq!(crc16(0, b"123456789"), 0x31C3);
+        for (key, expected) in [
+            ("foo", 12_182),
+            ("{foo}bar", 12_182),
+            ("{}foo", 9_500),
+            ("a{b", 13_340),
+        ] {
+            assert_eq!(slot(key), expected, "{key}");
+        }
+    }
+
+    #[test]
+    fn a_fence_is_in_the_slot_of_its_lock_and_no_lock_can_have_its_key() {
+        for lock in [
+            "order:1",
+            "{shop}order:1",
+            "a{b",
+            "a}b",
+            "{}x",
+            "}{",
+            "{a}{b}",
+            "x{}{y}",
+            "ключ",
+            "",
+        ] {
+            assert!(reserved(&record(lock), "").is_some(), "{lock}");
+            let fence = fence(lock);
+            assert_eq!(slot(&fence), slot(lock), "{lock} {fence}");
+            assert!(reserved(&fence, "").is_some(), "{fence}");
+            let (prefix, key) = fence.split_at(fence.find(":fence").expect("a fence"));
+            assert!(reserved(key, prefix).is_some(), "{fence}");
+        }
+        for lock in [
+            "order:1",
+            "order:1:fence",
+            "a}b:fence:7",
+            "{a}:fence:7",
+            "fence",
+            ":fence",
+            "defence:",
+            "a:lock-records:1",
+            "a:lock-record",
+            "{a}:lock-record:1",
+            "a:lock-waits",
+        ] {
+            assert_eq!(reserved(lock, ""), None, "{lock}");
+        }
+        assert_eq!(&*fence("order:1"), "{order:1}:fence");
+        assert_eq!(&*fence("{shop}order:1"), "{shop}order:1:fence");
+    }
+
+    #[test]
+    fn the_mark_of_waiting_processes_is_in_the_slot_of_its_lock() {
+        for (lock, expected) in [
+            ("order:1", "{order:1}:lock-waits"),
+            ("a{b", "{a{b}:lock-waits"),
+            ("{shop}order:1", "{shop}order:1:lock-waits"),
+            ("shop:{eu}order:1", "shop:{eu}order:1:lock-waits"),
+        ] {
+            assert_eq!(waiting(lock).as_deref(), Some(expected));
+            assert_eq!(slot(expected), slot(lock), "{lock}");
+            assert!(reserved(expected, "").is_some());
+        }
+        for odd in ["a}b", "{}", "{}x", "}{", "}"] {
+            assert_eq!(waiting(odd), None);
+        }
+    }
+
+    #[test]
+    fn exactly_the_keys_that_share_a_result_are_aliases() {
+        let lucky = numbered("a}", slot("a"));
+        assert!(is_alias(&format!("{{{lucky}}}"), ""));
+        for inner in ["a", "a{b", "{a}", "a}b", "}a", "{}a", "{", "}", &lucky] {
+            let outer = format!("{{{inner}}}");
+            let is_shared = result(inner) == result(&outer);
+            assert_eq!(is_alias(&outer, ""), is_shared, "{outer}");
+            assert_eq!(is_alias(&outer[1..], "{"), is_shared, "{outer}");
+            assert!(!is_alias(&outer, "shop:"), "{outer}");
+        }
+    }
+
+    /// All versions must find the same key.
+    #[test]
+    fn braces_without_a_tag_lead_to_the_first_number_that_fits() {
+        for lock in ["a}b", "}{", "{}x", "user}12345"] {
+            let fits = |number: &u32| slot(&format!("{lock}:fence:{number}")) == slot(lock);
+            let first = (0..1 << 20).find(fits).expect("one of very many");
+            assert_eq!(*fence(lock), format!("{lock}:fence:{first}"));
+        }
+        assert_eq!(&*fence("a}b"), "a}b:fence:1963");
+    }
+}

@@ -1,0 +1,312 @@
+//! The record of a job with `every` or `tick`. A successful run leaves it next to the lock, and it outlives the lock. So
+//! the next caller knows that the job is done.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::error::LastRun;
+
+use crate::node::{LockOwner, NodeError};
+
+/// A run may be early by this part of its period, because timers are not exact.
+pub(crate) const EARLY: u32 = 10;
+
+/// By how much a tick that is a time may be later than the clock of a node.
+pub(crate) const MOST_AHEAD: Duration = Duration::from_secs(10);
+
+/// Shows which of two records is later.
+///
+/// An operator clears a record with an empty one. This is a run of its own, so it has a fencing token, too. Earlier runs
+/// have smaller tokens, and do not count any more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Order {
+    /// The fencing token of the last clearing that the run knows. Zero if there was none.
+    pub(crate) cleared: u64,
+    pub(crate) tick: u64,
+    /// The fencing token of the run. An empty record has the same number in `cleared`.
+    pub(crate) token: u64,
+}
+
+impl Order {
+    pub(crate) fn of_clearing(token: u64) -> Self {
+        Self {
+            cleared: token,
+            tick: 0,
+            token,
+        }
+    }
+
+    /// Whether a node with the other record stores this one.
+    fn replaces(self, other: Self) -> bool {
+        let is_later = (self.tick, self.token) > (other.tick, other.token);
+        self.cleared >= other.token || self.token > other.cleared && is_later
+    }
+}
+
+/// The record, the same on all nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) order: Order,
+    /// From the beginning of its period until the nodes delete it.
+    pub(crate) after_begin: Duration,
+    /// From the success until the nodes delete it.
+    pub(crate) after_success: Duration,
+    /// The period. Zero for `tick`.
+    pub(crate) every: Duration,
+    /// The owner of the lock during the run. Empty if an operator has cleared the record.
+    pub(crate) owner: LockOwner,
+}
+
+/// A record, and how long a node keeps it from now on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeptRecord {
+    pub(crate) record: Arc<Record>,
+    pub(crate) left: Duration,
+}
+
+impl KeptRecord {
+    /// The run has just succeeded.
+    pub(crate) fn new(record: Record) -> Self {
+        Self {
+            left: record.after_success,
+            record: Arc::new(record),
+        }
+    }
+
+    /// How long ago its period began. Zero if the period begins later, because the run was early.
+    pub(crate) fn since_begin(&self) -> Duration {
+        self.record.after_begin.saturating_sub(self.left)
+    }
+
+    /// From now until this time after the beginning of its period. After an early run, the period has not begun yet.
+    pub(crate) fn until(&self, after_begin: Duration) -> Duration {
+        self.left
+            .saturating_add(after_begin)
+            .saturating_sub(self.record.after_begin)
+    }
+
+    /// The record with this life, if it would end much earlier. Its age stays the same, as in `acquire_job.lua`.
+    pub(crate) fn extended(&self, life: Duration) -> Option<Self> {
+        let added = life.saturating_sub(self.left);
+        (added > life / 16).then(|| Self {
+            left: life,
+            record: Arc::new(Record {
+                after_begin: self.record.after_begin.saturating_add(added),
+                after_success: self.record.after_success.saturating_add(added),
+                ..Record::clone(&self.record)
+            }),
+        })
+    }
+
+    /// How long ago the run succeeded.
+    pub(crate) fn since_success(&self) -> Duration {
+        self.record.after_success.saturating_sub(self.left)
+    }
+}
+
+/// The records of several nodes: the fencing token of the last clearing, and the last run after it.
+pub(crate) fn latest<'a>(
+    records: impl Iterator<Item = &'a KeptRecord> + Clone,
+) -> (u64, Option<&'a KeptRecord>) {
+    let cleared = records.clone().map(|kept| kept.record.order.cleared);
+    let cleared = cleared.max().unwrap_or(0);
+    let runs = records.filter(|kept| kept.record.order.token > cleared);
+    let last = runs.max_by_key(|kept| (kept.record.order.tick, kept.record.order.token));
+    (cleared, last)
+}
+
+impl From<&KeptRecord> for LastRun {
+    fn from(kept: &KeptRecord) -> Self {
+        let Record { every, .. } = *kept.record;
+        let counts_for = every.saturating_sub(every / EARLY);
+        Self {
+            age: kept.since_success(),
+            owner: kept.record.owner.clone(),
+            tick: kept.record.order.tick,
+            due_in: (!every.is_zero()).then(|| kept.until(counts_for)),
+        }
+    }
+}
+
+/// A job that may be done already. A node looks at its record before it grants the lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Job {
+    /// A record of this tick or a later one means that the job is done. Always 0 for `every`.
+    pub(crate) tick: u64,
+    pub(crate) counts: Counts,
+    /// The tick is a time in milliseconds since 1970.
+    pub(crate) is_time: bool,
+    /// If the job is done, the node keeps the record for about this time, or longer.
+    pub(crate) life: Duration,
+}
+
+/// Whether a record means that the job is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Counts {
+    Always,
+    /// For this time after the beginning of its period. A period that begins much later shows that the clock of the node
+    /// was set back.
+    For(Duration),
+    /// An operator clears the record.
+    Never,
+}
+
+impl Job {
+    pub(crate) fn is_done(&self, kept: &KeptRecord) -> bool {
+        let counts = match self.counts {
+            Counts::Always => true,
+            Counts::For(time) => {
+                let until_begin = kept.left.saturating_sub(kept.record.after_begin);
+                kept.since_begin() < time && until_begin < time / 4
+            }
+            Counts::Never => false,
+        };
+        counts && !kept.record.was_cleared() && kept.record.order.tick >= self.tick
+    }
+}
+
+/// The digits of a number. So servers can compare numbers as text.
+const DIGITS: usize = 20;
+
+/// No clock gives a larger fencing token. A record with such a token counts as unreadable, because a clearing could not
+/// get a larger one.
+pub(crate) const TOKEN_LIMIT: u64 = 9_007_000_000_000_000;
+
+/// A number that has nothing but digits.
+pub(super) fn number(digits: &[u8]) -> Option<u64> {
+    let text = std::str::from_utf8(digits).ok()?;
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+impl Record {
+    /// It is an empty one.
+    pub(crate) fn was_cleared(&self) -> bool {
+        self.order.token == self.order.cleared
+    }
+
+    /// Whether a node with the other record stores this one.
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
+        self.order.replaces(other.order)
+    }
+
+    /// As servers store it. They read the order, and the number after it.
+    pub(crate) fn text(&self) -> Vec<u8> {
+        let Order {
+            cleared,
+            tick,
+            token,
+        } = self.order;
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let [begin, success, every] =
+            [self.after_begin, self.after_success, self.every].map(millis);
+        let mut text =
+            format!("{cleared:020}{tick:020}{token:020} {begin} {success} {every} ").into_bytes();
+        text.extend_from_slice(&self.owner.0);
+        text
+    }
+
+    pub(crate) fn read(text: &[u8]) -> Result<Self, NodeError> {
+        Self::parse(text)
+            .ok_or_else(|| "another program has written to the key of the last run".into())
+    }
+
+    /// It accepts the same texts as `scripts/shared/record.lua`.
+    fn parse(text: &[u8]) -> Option<Self> {
+        let mut words = text.splitn(5, |byte| *byte == b' ');
+        let mut order = words.next()?.chunks_exact(DIGITS).map(number);
+        let mut times = words
+            .by_ref()
+            .take(3)
+            .map(|time| number(time).filter(|_| time.len() <= 18));
+        let mut time = || times.next().flatten().map(Duration::from_millis);
+        Some(Self {
+            order: Order {
+                cleared: order.next()?.filter(|token| *token < TOKEN_LIMIT)?,
+                tick: order.next()??,
+                token: order.next()?.filter(|token| *token < TOKEN_LIMIT)?,
+            },
+            after_begin: time()?,
+            after_success: time()?,
+            every: time()?,
+            owner: LockOwner(words.next()?.into()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_read_as_it_was_written() {
+        let record = Record {
+            order: Order {
+                cleared: 1,
+                tick: u64::MAX,
+                token: TOKEN_LIMIT - 1,
+            },
+            after_begin: Duration::from_millis(5),
+            after_success: Duration::from_secs(1 << 41),
+            every: Duration::ZERO,
+            owner: LockOwner((*b"0123 pod a\n").into()),
+        };
+        let read = Record::read(&record.text()).expect("a record");
+        assert_eq!(read.order, record.order);
+        assert_eq!(read.owner, record.owner);
+        assert_eq!(read.after_begin, record.after_begin);
+        assert!(read.after_success > Duration::from_secs(1 << 40));
+        for text in ["", " ", "1 2 3 4 5", "x", "00000000000000000000 1 1 1 a"] {
+            assert!(Record::read(text.as_bytes()).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_later_run_or_clearing_replaces_a_record() {
+        let run = |cleared, tick, token| Order {
+            cleared,
+            tick,
+            token,
+        };
+        let clearing = Order::of_clearing;
+        for (later, earlier) in [
+            (run(0, 2, 5), run(0, 1, 9)),
+            (run(0, 1, 9), run(0, 1, 5)),
+            (clearing(10), run(0, 7, 9)),
+            // It does not know of the clearing, because too few nodes were cleared.
+            (run(0, 1, 11), clearing(10)),
+            (run(10, 1, 11), run(0, 7, 9)),
+            (clearing(12), run(10, 1, 11)),
+        ] {
+            assert!(later.replaces(earlier), "{later:?} {earlier:?}");
+            assert!(!earlier.replaces(later), "{earlier:?} {later:?}");
+        }
+    }
+
+    #[test]
+    fn text_has_the_order_of_the_numbers() {
+        let text = |cleared, tick, token| {
+            let record = Record {
+                order: Order {
+                    cleared,
+                    tick,
+                    token,
+                },
+                after_begin: Duration::ZERO,
+                after_success: Duration::ZERO,
+                every: Duration::ZERO,
+                owner: LockOwner(Box::default()),
+            };
+            record.text()[..3 * DIGITS].to_vec()
+        };
+        let rising = [
+            text(0, 0, 0),
+            text(0, 0, 9),
+            text(0, 0, 10),
+            text(0, 2, 1),
+            text(0, 11, 0),
+            text(0, u64::MAX, 5),
+            text(1, 0, 0),
+        ];
+        assert!(rising.is_sorted());
+    }
+}

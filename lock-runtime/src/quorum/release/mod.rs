@@ -1,0 +1,221 @@
+//! Releases a lock on the nodes.
+//!
+//! A release is queued at once, after the request for the lock, so a `Drop` can do it. Nothing has to wait for the
+//! answers. In a burst, releases wait in a [`backlog`]. If a node does not confirm a release, [`retries`] sends it
+//! again. Both run on the thread of the manager, and keep the thread alive even if the manager is dropped.
+
+mod backlog;
+pub(super) mod other_processes;
+mod retries;
+pub(super) mod success;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::timeout;
+
+use super::Quorum;
+use super::replies::{Collector, Inbox, Reply, count};
+use super::rules::votes::majority;
+use crate::error::{NodeVote, Vote};
+use crate::key::LockKey;
+use crate::node::{Action, Answer, NodeError, Ownership, Request};
+use crate::telemetry::CallMetrics;
+use success::Success;
+
+pub(super) use backlog::Backlogs;
+pub(super) use retries::Retries;
+
+/// A release on its way. Dropping this does not stop it.
+#[derive(Debug)]
+pub(crate) struct Release(Arc<Inbox<Started>>);
+
+#[derive(Debug)]
+struct Started {
+    releasing: Releasing,
+    /// For how many releases it counts in windows and limits: one, and one more for each KiB of its record.
+    weight: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Releasing {
+    /// Keeps the connections and their thread alive until the release is done.
+    pub(super) quorum: Arc<Quorum>,
+    pub(super) key: LockKey,
+    pub(super) owner: Arc<Ownership>,
+    pub(super) ttl: Duration,
+    /// The lock stays until then.
+    pub(super) keep_until: Option<Instant>,
+    pub(super) was_granted: bool,
+    /// Its metrics count a release that is not confirmed.
+    pub(super) released_by: Option<CallMetrics>,
+    /// The function has succeeded. All nodes get its record, even those without the lock.
+    pub(super) success: Option<Box<Success>>,
+}
+
+/// Why a release is not confirmed.
+#[derive(Debug)]
+pub(crate) struct Unconfirmed {
+    /// Most nodes report that the lock was lost before.
+    pub(crate) was_lost: bool,
+    pub(crate) votes: Vec<NodeVote>,
+}
+
+impl Release {
+    /// Sends the release to all nodes that may have the lock.
+    pub(super) fn start(releasing: Releasing) -> Self {
+        let quorum = Arc::clone(&releasing.quorum);
+        let request = releasing.request(false);
+        let weight = match &request.action {
+            Action::Release {
+                record: Some(kept), ..
+            } => 1 + kept.bytes() / 1024,
+            _ => 1,
+        };
+        let inbox = Inbox::new(quorum.nodes.len(), Started { releasing, weight });
+        let Releasing { owner, success, .. } = &inbox.collector.releasing;
+        let mut was_sent = false;
+        for node in inbox.expect(|node, _| success.is_some() || owner.sent_to.contains(node)) {
+            quorum.backlogs.send(node, &inbox, &request);
+            was_sent = true;
+        }
+        if !was_sent {
+            Started::all_answered(&inbox);
+        }
+        Self(inbox)
+    }
+
+    pub(crate) fn key(&self) -> &LockKey {
+        &self.0.collector.releasing.key
+    }
+
+    /// Waits until a majority has confirmed the release.
+    ///
+    /// # Errors
+    ///
+    /// No majority can confirm it now.
+    pub(crate) async fn confirmed(&self) -> Result<(), Unconfirmed> {
+        self.0.enough().await;
+        self.0.read(|replies| {
+            if is_confirmed(replies) {
+                return Ok(());
+            }
+            Err(Unconfirmed {
+                was_lost: was_lost(replies),
+                votes: self.0.collector.releasing.votes(replies),
+            })
+        })
+    }
+}
+
+fn is_confirmed(replies: &[Reply]) -> bool {
+    let released = |answer: &_| matches!(answer, Ok(Answer::Released { .. }));
+    count(replies, released) >= majority(replies.len())
+}
+
+/// Whether so many nodes had lost the lock before that no majority can confirm the release.
+fn was_lost(replies: &[Reply]) -> bool {
+    let lost = count(replies, |answer| *answer == Ok(Answer::NotOurs));
+    lost > replies.len() - majority(replies.len())
+}
+
+impl Collector for Started {
+    fn is_enough(&self, replies: &[Reply]) -> bool {
+        is_confirmed(replies) || was_lost(replies)
+    }
+
+    fn received(&self, node: usize, answer: &Result<Answer, NodeError>) {
+        let Releasing { quorum, key, .. } = &self.releasing;
+        quorum.backlogs.answered(node, self.weight);
+        if answer.is_ok() {
+            quorum.lifecycle.release_answered();
+        }
+        if let Ok(Answer::Released { others_wait }) = answer {
+            quorum.other_processes.record(key, node, *others_wait);
+        }
+    }
+
+    fn all_answered(inbox: &Arc<Inbox<Self>>) {
+        let Releasing {
+            quorum,
+            released_by,
+            success,
+            owner,
+            ..
+        } = &inbox.collector.releasing;
+        let (mut failed, is_confirmed) = inbox.read(|replies| {
+            let failed = |node: &usize| matches!(replies[*node], Some(Err(_)));
+            let failed: Vec<_> = (0..replies.len()).filter(failed).collect();
+            (failed, is_confirmed(replies))
+        });
+        if let Some(metrics) = released_by
+            && !is_confirmed
+        {
+            metrics.release_failed();
+        }
+        if is_confirmed && success.as_ref().is_some_and(|success| success.choose()) {
+            inbox.read(|replies| {
+                let has_refused = |node: &usize| replies[*node] == Some(Ok(Answer::NotOurs));
+                failed.extend((0..replies.len()).filter(has_refused));
+            });
+        }
+        // A shutdown does not wait for the last nodes to get a record.
+        let is_needed = !is_confirmed || failed.iter().any(|node| owner.sent_to.contains(*node));
+        let is_over = failed.is_empty() || success.is_some() && !is_needed;
+        if is_over {
+            quorum.lifecycle.releases.leave();
+        }
+        if !failed.is_empty() {
+            quorum.retries.add(inbox, &failed, !is_over);
+        }
+    }
+}
+
+impl Quorum {
+    /// The locks that are held, or that a node may still have because it has not confirmed the release.
+    pub(crate) fn unreleased(&self) -> usize {
+        let abandoned = self.retries.abandoned(self.runtime.now());
+        self.lifecycle.grants.count() + self.lifecycle.releases.count() + abandoned
+    }
+
+    /// Waits for `done`, for this time. The time begins again if the nodes have answered a whole window of releases in it.
+    pub(crate) async fn while_releasing(&self, time: Duration, done: impl Future<Output = ()>) {
+        let mut done = pin!(done);
+        loop {
+            let before = self.lifecycle.releases_answered();
+            let is_done = timeout(time, &mut done).await.is_ok();
+            let answered = self.lifecycle.releases_answered().wrapping_sub(before);
+            if is_done || answered < super::window(self.node_timeout) {
+                return;
+            }
+        }
+    }
+}
+
+impl Releasing {
+    fn request(&self, is_retry: bool) -> Arc<Request> {
+        let now = self.quorum.runtime.now();
+        let keep = self
+            .keep_until
+            .and_then(|until| until.checked_duration_since(now));
+        let action = Action::Release {
+            keep: keep.filter(|left| !left.is_zero()),
+            was_held: self.was_granted,
+            is_retry,
+            record: self.success.as_ref().and_then(|success| success.kept(now)),
+        };
+        Request::new(&self.owner, action, self.quorum.deadline())
+    }
+
+    fn votes(&self, replies: &[Reply]) -> Vec<NodeVote> {
+        const NEVER: &str = "it was not asked for the lock, or another client had it there";
+        self.quorum.votes(replies, |node, reply| match reply {
+            Some(Ok(Answer::Released { .. })) => Some(Vote::Released),
+            Some(Ok(_)) => Some(Vote::NotOurs),
+            Some(Err(error)) => Some(Vote::from(error)),
+            None if self.owner.sent_to.contains(node) => None,
+            None => Some(Vote::Failed(NEVER.into())),
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! The locks that other processes wait for, as far as the nodes report them.
+//!
+//! Most keys are never used again, so no release would remove them. That is why the table has a fixed size, and a lock
+//! replaces the one in its place.
+
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::key::LockKey;
+
+/// Longer than most locks are held. The node that knows of the other processes may be gone.
+const LONGEST: Duration = Duration::from_secs(300);
+
+/// How many locks are remembered.
+const MOST: u16 = 4096;
+
+/// See the [module](self). The table exists from the first report on.
+#[derive(Debug, Default)]
+pub(crate) struct OtherProcesses(OnceLock<Box<[Place]>>);
+
+type Place = Mutex<Option<Reported>>;
+
+#[derive(Clone, Copy, Debug)]
+struct Reported {
+    key: u64,
+    node: usize,
+    at: Instant,
+}
+
+impl OtherProcesses {
+    /// Records the answer of a node to a release. Waiting processes are known to one node, so only that node can report
+    /// that there are none any more.
+    pub(in crate::quorum) fn record(&self, key: &LockKey, node: usize, others_wait: bool) {
+        if others_wait {
+            self.0
+                .get_or_init(|| (0..MOST).map(|_| Place::default()).collect());
+        }
+        let Some((key, mut place)) = self.place(key) else {
+            return;
+        };
+        if others_wait {
+            let at = Instant::now();
+            *place = Some(Reported { key, node, at });
+        } else {
+            place.take_if(|known| (known.key, known.node) == (key, node));
+        }
+    }
+
+    /// Whether other processes wait for this lock.
+    pub(crate) fn wait_for(&self, key: &LockKey) -> bool {
+        self.place(key).is_some_and(|(key, place)| {
+            place.is_some_and(|known| known.key == key && known.at.elapsed() < LONGEST)
+        })
+    }
+
+    fn place(&self, key: &LockKey) -> Option<(u64, MutexGuard<'_, Option<Reported>>)> {
+        let places = self.0.get()?;
+        let key = key.digest();
+        let place = &places[usize::try_from(key % u64::from(MOST)).ok()?];
+        Some((key, place.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_node_that_knows_them_reports_that_they_are_gone() {
+        let others = OtherProcesses::default();
+        let key = LockKey::from("k");
+        others.record(&key, 0, false);
+        assert!(!others.wait_for(&key));
+        others.record(&key, 1, true);
+        others.record(&key, 0, false);
+        assert!(others.wait_for(&key) && !others.wait_for(&"other".into()));
+        others.record(&key, 1, false);
+        assert!(!others.wait_for(&key));
+    }
+
+    #[test]
+    fn a_bounded_number_is_remembered() {
+        let others = OtherProcesses::default();
+        for number in 0..=MOST {
+            others.record(&number.into(), 0, true);
+        }
+        assert!(others.wait_for(&MOST.into()));
+        assert!((0..MOST).any(|number| !others.wait_for(&number.into())));
+    }
+}

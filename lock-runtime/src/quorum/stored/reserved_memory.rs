@@ -1,0 +1,69 @@
+//! Keeps stored results from filling the nodes. A node refuses a new key unless it has room for the results of all
+//! functions of this process that are running.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The default of [`max_result_size`](crate::LockManagerBuilder::max_result_size).
+pub(crate) const MAX_RESULT_SIZE: usize = 64 * 1024;
+
+/// A look at its memory costs a server more than a lock. So after a look that found room, calls that need little are
+/// trusted for a moment.
+const TRUSTED: (usize, Duration) = (16 * 1024, Duration::from_millis(5));
+
+/// Estimates the bytes that the nodes will have to store.
+#[derive(Debug)]
+pub(crate) struct Room {
+    pub(crate) max_result_size: usize,
+    running: Reservation,
+    recent: Mutex<Recent>,
+}
+
+/// Exists from the request for a lock until its result is stored.
+#[derive(Clone, Debug, Default)]
+pub(in crate::quorum) struct Reservation(Arc<()>);
+
+#[derive(Debug, Default)]
+struct Recent {
+    /// The largest of the last results. Before the first one, each result may be as large as the limit.
+    size: Option<usize>,
+    had_room: Option<Instant>,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self {
+            max_result_size: MAX_RESULT_SIZE,
+            running: Reservation::default(),
+            recent: Mutex::default(),
+        }
+    }
+}
+
+impl Room {
+    /// Also returns the bytes for which the nodes need room, if they have to look.
+    pub(in crate::quorum) fn reserve(&self, now: Instant) -> (Reservation, Option<usize>) {
+        let recent = self.recent();
+        let size = recent.size.unwrap_or(self.max_result_size);
+        let bytes = size.saturating_mul(Arc::strong_count(&self.running.0));
+        let is_recent = |at| now.saturating_duration_since(at) < TRUSTED.1;
+        let is_trusted = bytes <= TRUSTED.0 && recent.had_room.is_some_and(is_recent);
+        (self.running.clone(), (!is_trusted).then_some(bytes))
+    }
+
+    pub(in crate::quorum) fn found(&self, at: Instant) {
+        self.recent().had_room = Some(at);
+    }
+
+    /// A large result counts less with each later one.
+    pub(in crate::quorum) fn stored(&self, bytes: usize) {
+        let mut recent = self.recent();
+        let before = recent.size.unwrap_or(0);
+        recent.size = Some(bytes.max(before - before / 64));
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        // Nothing panics while it is locked.
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,252 @@
+//! Agrees on one result for a key with `remember`.
+//!
+//! This is single-decree Paxos. The fencing token is the ballot, the request for the lock prepares it, and the release
+//! accepts it. A result is chosen once a majority has it under the same token. A caller that gets the lock and finds a
+//! result does not run its function. It *settles* that result: it writes the result again under its own token.
+//!
+//! A node refuses a result if another caller has left a larger token there. Such a node keeps the lock of the holder, and the
+//! holder proposes its result again. So no other function begins in between.
+//!
+//! A clearing is a value like a result. The next caller that finds it runs its function.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::reserved_memory::Reservation;
+use crate::error::LockError;
+use crate::key::LockKey;
+use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
+use crate::quorum::{Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed, Wanted};
+use crate::util::time::Backoff;
+
+/// The pauses of a holder whose result is not confirmed.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+
+/// A clearing outlives the result by this time, because the nodes do not delete it at the same moment.
+const MARGIN: Duration = Duration::from_secs(60);
+
+impl Quorum {
+    /// An attempt that may find a result. A small result is part of the first answers. For a large one, the attempt waits
+    /// until the connections have room, and asks again.
+    pub(in crate::quorum) async fn recall(
+        self: &Arc<Self>,
+        wanted: &Wanted,
+        strategy: Strategy,
+    ) -> Result<Grant, NotAcquired> {
+        let mut wanted = wanted.clone();
+        let mut large = 0;
+        loop {
+            wanted.result_limit = Some(ResultLimit::new(ResultLimit::SMALL.max(large)));
+            let bytes = self.pacing.result(wanted.origin, large).await;
+            let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
+            let _place = self.begin_attempt(&wanted).await?;
+            let outcome = match wanted.lookup {
+                Some(Lookup::Result(Recall::First { .. })) => self.first(&wanted, strategy).await,
+                _ => self.ask(&wanted, strategy).await,
+            };
+            match (outcome, wanted.large_result()) {
+                (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
+                (outcome, _) => return outcome,
+            }
+        }
+    }
+
+    /// Returns the stored result, or the lock if there is none.
+    async fn first(
+        self: &Arc<Self>,
+        wanted: &Wanted,
+        strategy: Strategy,
+    ) -> Result<Grant, NotAcquired> {
+        let (reservation, room) = self.room.reserve(self.runtime.now());
+        let wanted = Wanted {
+            lookup: Some(Lookup::Result(Recall::First { room })),
+            ..wanted.clone()
+        };
+        let mut grant = self.ask(&wanted, strategy).await?.settle().await?;
+        if room.is_some() {
+            self.room.found(grant.sent);
+        }
+        grant.reservation = Some(reservation);
+        Ok(grant)
+    }
+
+    /// Clears the result on a majority of the nodes, or returns an error. Its function must not be running.
+    pub(crate) async fn clear_result(
+        self: &Arc<Self>,
+        key: &LockKey,
+        max_ttl: Duration,
+    ) -> Result<(), LockError> {
+        let grant = self
+            .acquire_to_clear(key, max_ttl, Lookup::Result(Recall::Clear))
+            .await?;
+        // Without a result here, a node that is away may still have one that was never confirmed.
+        let life = grant
+            .result
+            .as_ref()
+            .map_or(self.fences.ttl, |result| result.left.saturating_add(MARGIN));
+        let content = Content {
+            kind: Kind::Cleared,
+            request: None,
+            payload: Box::default(),
+        };
+        grant
+            .write(Arc::new(content), life)
+            .confirmed()
+            .await
+            .map(drop)
+    }
+}
+
+impl Grant {
+    /// Returns the lock if the nodes had no result.
+    async fn settle(mut self) -> Result<Self, NotAcquired> {
+        let Some(found) = self.result.take().filter(|found| !found.was_cleared()) else {
+            return Ok(self);
+        };
+        let since = self
+            .quorum
+            .runtime
+            .now()
+            .saturating_duration_since(self.sent);
+        let written = self.write(found.content, found.left.saturating_sub(since));
+        Err(NotAcquired::Done(Kept::Result(written.confirmed().await?)))
+    }
+
+    /// Releases the lock, and leaves this under its token.
+    fn write(mut self, content: Arc<Content>, left: Duration) -> Written {
+        let result = KeptResult {
+            token: self.token().unwrap_or(0),
+            content,
+            left,
+            is_chosen: false,
+            keeps_lock: self.keeps_lock,
+        };
+        self.leave(Kept::Result(result.clone()));
+        Written {
+            result,
+            release: self.release(),
+        }
+    }
+
+    /// The function has succeeded. The release with its result is queued when this returns. `is_held`: the lease has not
+    /// ended. Otherwise the nodes keep no lock, because it could block the next holder.
+    pub(crate) fn store(mut self, content: Arc<Content>, life: Duration, is_held: bool) -> Storing {
+        let quorum = Arc::clone(&self.quorum);
+        quorum.room.stored(content.payload.len());
+        quorum.lifecycle.grants.enter();
+        self.keeps_lock = is_held;
+        Storing {
+            quorum,
+            wanted: Wanted {
+                tokens: 1,
+                lookup: Some(Lookup::Result(Recall::Over)),
+                origin: Origin::Running,
+                held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
+                ..Wanted::new(&self.key, self.ttl)
+            },
+            _reservation: self.reservation.take(),
+            first: self.write(content, life),
+        }
+    }
+}
+
+/// A result that was sent to all nodes.
+struct Written {
+    result: KeptResult,
+    release: Release,
+}
+
+impl Written {
+    async fn confirmed(&self) -> Result<KeptResult, LockError> {
+        let key = self.release.key();
+        match self.release.confirmed().await {
+            Ok(()) => Ok(self.result.clone()),
+            Err(Unconfirmed {
+                was_lost: true,
+                votes,
+            }) => Err(LockError::busy(key, Duration::ZERO, votes)),
+            Err(Unconfirmed { votes, .. }) => Err(LockError::no_quorum(
+                key,
+                "has a result that too few lock nodes have confirmed; try again",
+                votes,
+            )),
+        }
+    }
+}
+
+/// The result of a function of this process, until a result is chosen. A shutdown waits for it as for a held lock.
+pub(crate) struct Storing {
+    quorum: Arc<Quorum>,
+    wanted: Wanted,
+    first: Written,
+    _reservation: Option<Reservation>,
+}
+
+impl Storing {
+    /// The result that all callers get. It is from another function if this one had lost its lock.
+    ///
+    /// # Errors
+    ///
+    /// Our own result, if none was chosen within one TTL.
+    pub(crate) async fn chosen(&self) -> Result<KeptResult, KeptResult> {
+        let mut may_have_locks = true;
+        let chosen = timeout(self.wanted.ttl, async {
+            if let Ok(chosen) = self.first.confirmed().await {
+                // That release frees them, when it repeats the chosen result.
+                may_have_locks = false;
+                return Some(chosen);
+            }
+            Box::pin(self.propose_again()).await
+        });
+        let chosen = chosen.await.ok().flatten();
+        if may_have_locks {
+            self.free_kept_locks(chosen.as_ref());
+        }
+        chosen.ok_or_else(|| self.first.result.clone())
+    }
+
+    /// The last release has a result too, so that it cannot free a lock before an earlier release has stored one.
+    fn free_kept_locks(&self, chosen: Option<&KeptResult>) {
+        if self.wanted.held_as.is_some()
+            && let Ok(mut grant) = Grant::new(&self.quorum, &self.wanted)
+        {
+            grant.owner.sent_to.fill();
+            grant.was_granted = true;
+            grant.leave(Kept::Result(KeptResult {
+                is_chosen: chosen.is_some(),
+                keeps_lock: false,
+                ..chosen.unwrap_or(&self.first.result).clone()
+            }));
+        }
+    }
+
+    async fn propose_again(&self) -> Option<KeptResult> {
+        let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
+        while self.quorum.lifecycle.admits(self.wanted.origin) {
+            if let Ok(chosen) | Err(NotAcquired::Done(Kept::Result(chosen))) = self.propose().await
+            {
+                return Some(chosen);
+            }
+            sleep(backoff.next()).await;
+        }
+        None
+    }
+
+    async fn propose(&self) -> Result<KeptResult, NotAcquired> {
+        let KeptResult { content, left, .. } = &self.first.result;
+        let grant = self
+            .quorum
+            .acquire(&self.wanted, Strategy::AllAtOnce)
+            .await?;
+        let written = grant.settle().await?.write(Arc::clone(content), *left);
+        Ok(written.confirmed().await?)
+    }
+}
+
+impl Drop for Storing {
+    fn drop(&mut self) {
+        self.quorum.lifecycle.grants.leave();
+    }
+}

@@ -1,0 +1,6 @@
+//! Small helpers that know nothing of locks.
+
+pub(crate) mod fmt;
+pub(crate) mod random;
+pub(crate) mod time;
+pub(crate) mod wall_clock;
