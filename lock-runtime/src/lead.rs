@@ -92,11 +92,19 @@ impl Lead {
                 Err(error) => error,
             };
             match error {
-                LockError::Busy { .. } => manager.pause(manager.until_free(&key)).await?,
+                LockError::Busy { .. } => {
+                    manager
+                        .acquirer
+                        .pause(manager.acquirer.until_free(&key))
+                        .await?
+                }
                 LockError::Lost { .. }
                 | LockError::NoQuorum { .. }
                 | LockError::Overloaded { .. } => {
-                    manager.pause(async { sleep(backoff.next()).await }).await?;
+                    manager
+                        .acquirer
+                        .pause(async { sleep(backoff.next()).await })
+                        .await?;
                 }
                 error => return Err(error),
             }

@@ -71,13 +71,14 @@ pub use config::{LockManagerBuilder, NodeSpec, memory};
 pub use deprecated::{Holding, Shutdown, Verdict};
 pub use error::{AlreadyInstalled, ConfigError, LastRun, LockError, NodeVote, ReleaseError, Vote};
 pub use guard::{Finish, assert_held};
+pub use jobs::Once;
 #[cfg(feature = "cron")]
 pub use jobs::cron::{Cron, CronError, ToCron};
 pub use jobs::repeat::{Repeat, Repeatable};
 pub use key::LockKey;
 pub use lead::{Lead, Term};
 pub use lease::Lease;
-pub use manager::{Always, LockManager, LockRequest, Once, ShutdownReport, install, installed};
+pub use manager::{Always, LockManager, LockRequest, ShutdownReport, install, installed};
 pub use node::Holder;
 pub use node::redis::credentials::Credentials;
 #[cfg(feature = "tls")]

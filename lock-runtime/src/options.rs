@@ -1,12 +1,12 @@
 //! How a lock is acquired and held. One struct has all options, from the call to the release.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::runtime::Handle;
 
 use crate::error::LockError;
-use crate::jobs::timetable::Timetable;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::Needs;
 use crate::node::{Lookup, Recall};
@@ -43,6 +43,27 @@ pub(crate) struct LockOptions {
     pub(crate) remember: Option<Box<Remembering>>,
 }
 
+/// The due times of a job. They are whole seconds. This is a trait, so that only one module needs the feature `cron`.
+pub(crate) trait Calendar:
+    fmt::Debug + fmt::Display + Send + Sync + std::panic::RefUnwindSafe
+{
+    /// The last due time that is not later than this time.
+    fn last(&self, time: SystemTime) -> Option<SystemTime>;
+
+    /// The first due time that is later than this time.
+    fn next(&self, time: SystemTime) -> Option<SystemTime>;
+
+    #[cfg(feature = "cron")]
+    fn in_zone(&self, zone: &str) -> Result<Arc<dyn Calendar>, String>;
+}
+
+/// The options of `cron`.
+#[derive(Clone, Debug)]
+pub(crate) struct Timetable {
+    pub(crate) calendar: Arc<dyn Calendar>,
+    pub(crate) catch_up: Duration,
+}
+
 /// The options of `remember`.
 #[derive(Clone, Debug)]
 pub(crate) struct Remembering {
@@ -56,9 +77,6 @@ pub(crate) struct Remembering {
 
 /// Nodes count in milliseconds, and a timer may be early by a tenth.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
-
-/// A job with a long period is not overdue for this time after it became due.
-const TIME_TO_SUCCEED: Duration = Duration::from_secs(3600);
 
 /// A longer period is a mistake.
 const LONGEST_PERIOD: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -106,32 +124,6 @@ impl LockOptions {
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {
         self.cron.as_deref()?.as_ref().ok()
-    }
-
-    /// When a job is overdue if it does not succeed again. `age` and `due` are those of its last success.
-    pub(crate) fn overdue_after(
-        &self,
-        age: Duration,
-        due: Option<SystemTime>,
-        now: SystemTime,
-    ) -> Option<SystemTime> {
-        let success = now.checked_sub(age)?;
-        if let Some(Schedule::Every(every)) = self.schedule {
-            // The last run may have been early, and the next one takes time.
-            return success
-                .checked_add(every.saturating_add(every.min(TIME_TO_SUCCEED).max(every / 4)));
-        }
-        Some(self.timetable()?.after(due.unwrap_or(success))?.closes)
-    }
-
-    /// When a job is overdue if no success is known now.
-    pub(crate) fn first_overdue(&self, now: SystemTime) -> Option<SystemTime> {
-        match self.schedule {
-            Some(Schedule::Every(every)) => {
-                now.checked_add(every.saturating_mul(2).min(TIME_TO_SUCCEED))
-            }
-            _ => Some(self.timetable()?.upcoming(now)?.closes),
-        }
     }
 
     /// What the nodes look for before they grant the lock.

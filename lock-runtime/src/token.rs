@@ -1,7 +1,8 @@
 //! The tokens that own locks.
 
+use crate::util::mutex::Locked;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// An owner token: 128 random bits as hexadecimal digits, new for each attempt. The label of the process follows after
 /// a space.
@@ -20,7 +21,7 @@ impl Tokens {
     const BYTES: usize = 1024;
 
     fn draw(&self) -> Result<[u8; 16], getrandom::Error> {
-        let mut random = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = self.0.locked();
         if random.is_empty() {
             let mut bytes = [0; Self::BYTES];
             crate::util::random::fill(&mut bytes)?;

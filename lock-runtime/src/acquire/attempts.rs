@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::{Either, select};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::ManagerInner;
+use super::Acquirer;
 use super::release_watch::ReleaseWatch;
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
@@ -21,7 +21,7 @@ const EXPECT_BUSY: u8 = 64;
 
 /// See the [module](self).
 pub(super) struct Attempts<'a> {
-    manager: &'a ManagerInner,
+    acquirer: &'a Acquirer,
     options: &'a LockOptions,
     until: Until,
     count: &'a mut u32,
@@ -32,13 +32,13 @@ pub(super) struct Attempts<'a> {
 
 impl<'a> Attempts<'a> {
     pub(super) fn new(
-        manager: &'a ManagerInner,
+        acquirer: &'a Acquirer,
         options: &'a LockOptions,
         until: Until,
         count: &'a mut u32,
     ) -> Self {
         Self {
-            manager,
+            acquirer,
             options,
             until,
             count,
@@ -51,7 +51,7 @@ impl<'a> Attempts<'a> {
         &mut self,
         mut permits: PerKey<QueuePermit>,
     ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
-        let quorum = &self.manager.quorum;
+        let quorum = &self.acquirer.quorum;
         let others = &quorum.other_processes;
         let mut others_ask = permits.iter().any(|permit| others.wait_for(permit.key()));
         loop {
@@ -65,7 +65,7 @@ impl<'a> Attempts<'a> {
             *self.count = self.count.saturating_add(1);
             if is_last && permits.len() == 1 {
                 let counted = self
-                    .manager
+                    .acquirer
                     .expect_busy
                     .fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1));
                 self.remaining = counted.is_ok().then(Remaining::default);
@@ -111,7 +111,8 @@ impl<'a> Attempts<'a> {
                 // Other callers can have the free ones meanwhile.
                 permits.clear();
                 others_ask = Box::pin(self.pause()).await;
-                let turns = Box::pin(self.manager.wait_for_turns(self.options, self.until)).await?;
+                let turns =
+                    Box::pin(self.acquirer.wait_for_turns(self.options, self.until)).await?;
                 permits = turns.into_iter().map(|turn| turn.permit).collect();
             }
         }
@@ -131,7 +132,7 @@ impl<'a> Attempts<'a> {
 
     /// Whether the attempt has waited long for its place. A last attempt would wait as long again.
     fn is_far_too_late(&self) -> bool {
-        let attempt = longest_attempt(self.manager.quorum.node_timeout);
+        let attempt = longest_attempt(self.acquirer.quorum.node_timeout);
         self.deadline()
             .is_some_and(|deadline| deadline.elapsed() > attempt)
     }
@@ -153,7 +154,7 @@ impl<'a> Attempts<'a> {
                 }
                 _ => 1,
             };
-            let quorum = &self.manager.quorum;
+            let quorum = &self.acquirer.quorum;
             let wanted = Wanted {
                 tokens,
                 lookup,
@@ -173,7 +174,7 @@ impl<'a> Attempts<'a> {
 
     /// Finds out when the holder loses the lock, and watches the lock if the call waits for it.
     async fn learn_holder(&mut self, error: &mut LockError, is_last: bool) {
-        let quorum = &self.manager.quorum;
+        let quorum = &self.acquirer.quorum;
         let LockError::Busy {
             key,
             retry_after,
@@ -189,7 +190,7 @@ impl<'a> Attempts<'a> {
                 *retry_after = left;
                 return;
             }
-            self.manager.expect_busy.store(EXPECT_BUSY, Relaxed);
+            self.acquirer.expect_busy.store(EXPECT_BUSY, Relaxed);
             let known = match self
                 .remaining
                 .as_ref()
@@ -222,7 +223,7 @@ impl<'a> Attempts<'a> {
         let again = self.watch.next_attempt();
         let again = self.deadline().map_or(again, |end| again.min(end));
         let time = pin!(sleep_until(again));
-        let refused = pin!(self.manager.quorum.lifecycle.refuses(self.options.origin));
+        let refused = pin!(self.acquirer.quorum.lifecycle.refuses(self.options.origin));
         let released = pin!(self.watch.released());
         let first = select(released, select(time, refused)).await;
         matches!(first, Either::Left(_))

@@ -7,52 +7,43 @@ mod attempts;
 mod release_watch;
 mod standby;
 
-use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::error::LockError;
-use crate::key::{LockKey, PerKey};
+use crate::key::PerKey;
 use crate::lease::{Lease, Renewers};
 use crate::local_queue::{LocalQueue, QueuePermit, Turn, Until, handover};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
-use crate::telemetry::{CallMetrics, Meters};
+use crate::telemetry::CallMetrics;
 
 use attempts::Attempts;
 
-/// The state of a manager.
+/// What the calls of a manager share.
 #[derive(Debug)]
-pub(crate) struct ManagerInner {
-    pub(crate) quorum: Arc<Quorum>,
+pub(crate) struct Acquirer {
+    quorum: Arc<Quorum>,
     pub(crate) queue: Arc<LocalQueue>,
     pub(crate) renewers: Renewers,
-    pub(crate) max_ttl: Duration,
-    pub(crate) meters: Meters,
-    /// The job that has last used each key, to find two jobs with one key.
-    pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
-    /// The function with `remember` that has last used a key or a template (`true`), by its hash.
-    pub(crate) remembering: Mutex<HashMap<(bool, u64), &'static str>>,
+    max_ttl: Duration,
     /// Its nodes never answer, so no call waits for them.
     pub(crate) is_unavailable: bool,
     /// How many more calls expect a busy lock, because an earlier one was busy.
     expect_busy: AtomicU8,
 }
 
-impl ManagerInner {
-    pub(crate) fn new(quorum: Quorum, max_ttl: Duration) -> Self {
+impl Acquirer {
+    pub(crate) fn new(quorum: &Arc<Quorum>, max_ttl: Duration) -> Self {
         let grace = longest_attempt(quorum.node_timeout);
         let queue = LocalQueue::new(grace).after(quorum.startup.clone());
         Self {
-            quorum: Arc::new(quorum),
+            quorum: Arc::clone(quorum),
             queue: Arc::new(queue),
             renewers: Renewers::default(),
             max_ttl,
-            meters: Meters::new(),
-            jobs: Mutex::default(),
-            remembering: Mutex::default(),
             is_unavailable: false,
             expect_busy: AtomicU8::new(0),
         }

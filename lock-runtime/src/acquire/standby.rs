@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::select;
 use tokio::time::{sleep, timeout};
 
-use super::ManagerInner;
+use super::Acquirer;
 use super::release_watch::new_waiter;
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -19,7 +19,7 @@ const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_mi
 /// The same if it does. A report may be lost.
 const WATCHED_POLL: Duration = Duration::from_secs(1);
 
-impl ManagerInner {
+impl Acquirer {
     /// Waits for the future, which may use timers, or until a shutdown begins.
     pub(crate) async fn pause(&self, until: impl Future<Output = ()>) -> Result<(), LockError> {
         let shutdown = pin!(self.quorum.lifecycle.refuses(Origin::New));

@@ -227,7 +227,7 @@ impl LockManagerBuilder {
         let mut quorum = Quorum::new(nodes, node_timeout, &self.prefix, self.fences, runtime);
         quorum.wall_clock = wall_clock;
         quorum.start_with(servers, RedisNode::connected);
-        quorum.room.max_result_size = self.max_result_size;
+        quorum.reserved_memory.max_result_size = self.max_result_size;
         quorum.label = self.holder_label.map(Arc::from);
         Ok((quorum, self.max_ttl))
     }

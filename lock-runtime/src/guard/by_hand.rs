@@ -6,8 +6,9 @@ use std::sync::Arc;
 use super::fallback::JobResult;
 use super::{Guard, running_lease};
 use crate::error::LockError;
+use crate::jobs::Once;
 use crate::lease::Lease;
-use crate::manager::{LockRequest, Once};
+use crate::manager::LockRequest;
 
 impl LockRequest {
     /// Acquires the lock, runs the closure, and releases the lock. This also happens if the closure panics or the

@@ -15,9 +15,10 @@ use tracing::{Dispatch, Instrument, Span, dispatcher};
 use super::fallback::Fallible;
 use super::{Guard, Guarded, running_lease};
 use crate::error::{LockError, panic_text, without_keys};
+use crate::jobs::Once;
 use crate::jobs::reports::Reports;
 use crate::lease::{Lease, current};
-use crate::manager::{LockRequest, Once, scoped};
+use crate::manager::{LockRequest, scoped};
 use crate::telemetry::{CALL_LINES, Cancellation};
 
 /// A [`LockRequest`] whose closure runs to its end even if the caller is dropped.

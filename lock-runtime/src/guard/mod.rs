@@ -115,7 +115,8 @@ impl Guard {
         Box::pin(async move {
             let mut attempts = 0;
             let lease = {
-                let mut acquiring = pin!(self.request.acquire_and_count(&mut attempts));
+                let how = self.request.options.is_job().then_some(call::ACQUIRE);
+                let mut acquiring = pin!(self.request.acquire_and_count(how, &mut attempts));
                 poll_fn(|context| {
                     let _inside = self.span.enter();
                     acquiring.as_mut().poll(context)

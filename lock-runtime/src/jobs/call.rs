@@ -1,15 +1,16 @@
 //! A call of a job: finds its due time, acquires its lock, and reports what has happened.
 
 use super::mistakes;
+use crate::manager::Acquiring;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::timetable::Window;
-use crate::acquire::ManagerInner;
 use crate::error::{LastRun, LockError};
 use crate::lease::{Lease, LeaseInner};
+use crate::manager::ManagerInner;
 use crate::node::{Counts, Kept, KeptRecord};
 use crate::options::LockOptions;
+use crate::quorum::Window;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{CALL_LINES, CallMetrics};
 use crate::util::wall_clock::span;
@@ -17,7 +18,7 @@ use crate::util::wall_clock::span;
 use super::reports::Reports;
 
 /// The timer of another scheduler may ring so much before a due time.
-const EARLY: Duration = Duration::from_secs(1);
+const EARLY_TIMER: Duration = Duration::from_secs(1);
 
 struct Call<'a> {
     manager: &'a Arc<ManagerInner>,
@@ -28,7 +29,10 @@ struct Call<'a> {
     reports: Option<Arc<Reports>>,
 }
 
-pub(crate) async fn acquire(
+pub(crate) const ACQUIRE: Acquiring =
+    |manager, checked, metrics, attempts| Box::pin(acquire(manager, checked, metrics, attempts));
+
+async fn acquire(
     manager: &Arc<ManagerInner>,
     checked: Result<LockOptions, LockError>,
     metrics: &CallMetrics,
@@ -84,6 +88,7 @@ impl Call<'_> {
             return Err(self.not_due(due_in));
         }
         self.manager
+            .acquirer
             .acquire(self.options.clone(), self.metrics, self.attempts)
             .await
     }
@@ -114,16 +119,19 @@ impl Call<'_> {
                 acquired = Err(self.not_due(clock.until(window.next)));
             }
             let until_next = clock.until(window.next);
-            let may_wait = !wait_left().is_zero() && !self.manager.is_unavailable;
+            let may_wait = !wait_left().is_zero() && !self.manager.acquirer.is_unavailable;
             match &acquired {
                 Err(NotAcquired::Refused(LockError::Busy { .. })) if may_wait => {}
                 // If `catch_up` ends in an outage, the caller gets that error.
                 Err(NotAcquired::Refused(LockError::NoQuorum { .. }))
-                    if may_wait && until_next < EARLY && window.closes == window.next => {}
+                    if may_wait && until_next < EARLY_TIMER && window.closes == window.next => {}
                 Err(NotAcquired::Done(_) | NotAcquired::Refused(LockError::NotDue { .. })) => {
-                    let is_early = until_next <= EARLY.min(span(window.due, window.next) / 2);
+                    let is_early = until_next <= EARLY_TIMER.min(span(window.due, window.next) / 2);
                     if is_early && std::mem::take(&mut may_sleep) {
-                        self.manager.pause(clock.sleep_until(window.next)).await?;
+                        self.manager
+                            .acquirer
+                            .pause(clock.sleep_until(window.next))
+                            .await?;
                     } else if !(is_too_late && std::mem::take(&mut may_ask_again)) {
                         return acquired;
                     }

@@ -1,14 +1,13 @@
 //! Finds mistakes with which a job would be skipped for days, or would run on each replica.
 
-use std::sync::PoisonError;
-
-use crate::acquire::ManagerInner;
 use crate::error::{LastRun, LockError};
+use crate::manager::ManagerInner;
 use crate::node::KeptRecord;
 use crate::options::LockOptions;
 use crate::quorum::Schedule;
 use crate::telemetry::{CALL_LINES, SETTING_LINES};
 use crate::util::fmt::{Long, Utc};
+use crate::util::mutex::Locked;
 
 /// For how many keys a manager stores the job.
 const MOST_KEYS: usize = 4096;
@@ -25,8 +24,7 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
     }
     let job = describe(options);
     let before = {
-        // Nothing panics while it is locked.
-        let mut jobs = manager.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jobs = manager.jobs.locked();
         if jobs.len() >= MOST_KEYS {
             jobs.clear();
         }

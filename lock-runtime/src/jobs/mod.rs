@@ -8,4 +8,7 @@ pub(crate) mod cron;
 mod mistakes;
 pub(crate) mod repeat;
 pub(crate) mod reports;
-pub(crate) mod timetable;
+mod request;
+mod timetable;
+
+pub use request::Once;

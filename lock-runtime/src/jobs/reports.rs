@@ -1,7 +1,7 @@
 //! What jobs report to the `repeat` around them. A guarded function hides this from its caller, so a task-local carries it.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -9,13 +9,14 @@ use futures_util::future::Either;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::acquire::ManagerInner;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current};
+use crate::manager::ManagerInner;
 use crate::node::KeptRecord;
 use crate::options::LockOptions;
 use crate::quorum::{NotAcquired, Schedule};
+use crate::util::mutex::Locked;
 
 tokio::task_local! {
     static REPORTS: Arc<Reports>;
@@ -56,12 +57,12 @@ pub(crate) struct InvalidKeys(Arc<Mutex<HashSet<u64>>>);
 
 impl InvalidKeys {
     pub(crate) fn count(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.0.locked().len()
     }
 
     /// Returns whether the key is new.
     fn add(&self, key: &LockKey) -> bool {
-        let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.locked();
         keys.len() < MOST_INVALID_KEYS && keys.insert(key.digest())
     }
 }
@@ -93,14 +94,11 @@ impl Reports {
         });
         let output = REPORTS.scope(Arc::clone(&reports), call).await;
         let tasks = async { drop(timeout(LATE_TASKS, reports.tasks.closed()).await) };
-        manager.pause(tasks).await?;
+        manager.acquirer.pause(tasks).await?;
         if let Some(error) = reports.invalid.get() {
             return Err(error.clone());
         }
-        let mut by_job = reports
-            .by_job
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut by_job = reports.by_job.locked();
         Ok((output, std::mem::take(&mut by_job)))
     }
 
@@ -171,7 +169,7 @@ impl Reports {
                 Err(error) => Err(error.clone()),
             },
         };
-        let mut by_job = self.by_job.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_job = self.by_job.locked();
         // If the closure calls a job twice, the run counts.
         if acquired.is_ok()
             || by_job

@@ -1,42 +1,13 @@
-//! When a job with `cron` may begin. The calendar is behind a trait, so that only its module needs the feature.
+//! When a job with `cron` may begin, and when a job is overdue.
 
-use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::options::{LockOptions, Timetable};
+use crate::quorum::{Schedule, Window};
 use crate::util::wall_clock::{after, span};
 
-/// The due times of a job. They are whole seconds.
-pub(crate) trait Calendar:
-    fmt::Debug + fmt::Display + Send + Sync + std::panic::RefUnwindSafe
-{
-    /// The last due time that is not later than this time.
-    fn last(&self, time: SystemTime) -> Option<SystemTime>;
-
-    /// The first due time that is later than this time.
-    fn next(&self, time: SystemTime) -> Option<SystemTime>;
-
-    #[cfg(feature = "cron")]
-    fn in_zone(&self, zone: &str) -> Result<Arc<dyn Calendar>, String>;
-}
-
-/// See the [module](self).
-#[derive(Clone, Debug)]
-pub(crate) struct Timetable {
-    pub(crate) calendar: Arc<dyn Calendar>,
-    pub(crate) catch_up: Duration,
-}
-
-/// The time in which the run for one due time may begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Window {
-    pub(crate) due: SystemTime,
-    /// The end of `catch_up`, or the next due time if that is earlier.
-    pub(crate) closes: SystemTime,
-    pub(crate) next: SystemTime,
-    /// The due time after the next one.
-    pub(crate) after_next: SystemTime,
-}
+/// A job with a long period is not overdue for this time after it became due.
+const TIME_TO_SUCCEED: Duration = Duration::from_secs(3600);
 
 impl Window {
     pub(crate) fn is_open(&self, now: SystemTime) -> bool {
@@ -70,5 +41,33 @@ impl Timetable {
             next,
             after_next: self.calendar.next(next)?,
         })
+    }
+}
+
+impl LockOptions {
+    /// When a job is overdue if it does not succeed again. `age` and `due` are those of its last success.
+    pub(crate) fn overdue_after(
+        &self,
+        age: Duration,
+        due: Option<SystemTime>,
+        now: SystemTime,
+    ) -> Option<SystemTime> {
+        let success = now.checked_sub(age)?;
+        if let Some(Schedule::Every(every)) = self.schedule {
+            // The last run may have been early, and the next one takes time.
+            return success
+                .checked_add(every.saturating_add(every.min(TIME_TO_SUCCEED).max(every / 4)));
+        }
+        Some(self.timetable()?.after(due.unwrap_or(success))?.closes)
+    }
+
+    /// When a job is overdue if no success is known now.
+    pub(crate) fn first_overdue(&self, now: SystemTime) -> Option<SystemTime> {
+        match self.schedule {
+            Some(Schedule::Every(every)) => {
+                now.checked_add(every.saturating_mul(2).min(TIME_TO_SUCCEED))
+            }
+            _ => Some(self.timetable()?.upcoming(now)?.closes),
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! The state of held locks, from their acquisition to their release. The [`Lease`](super::Lease), the renewer and the
 //! guarded function share it.
 
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,6 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Notify;
 
 use super::renewer::{Renewer, Ticket};
-use super::result::FreshResult;
 use crate::error::{Listed, LockError, NodeVote};
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{QueuePermit, handover};
@@ -20,6 +20,7 @@ use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
 use crate::quorum::{Grant, Quorum, Release, Renewed, wait_until, window};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss, RenewalOutcome, report};
+use crate::util::mutex::Locked;
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -48,13 +49,22 @@ pub(crate) struct LeaseInner {
     ended: Notify,
 }
 
-#[derive(Debug, Default)]
+/// Releases the only lock of a lease in a way of its own. It also gets whether the lease was still held.
+pub(crate) type Releaser = Box<dyn FnOnce(&LeaseInner, Option<QueuePermit>, Grant, bool) + Send>;
+
+#[derive(Default)]
 struct State {
     /// Empty after the release. A lock that was lost has no permit any more, so that other callers can ask for it.
     grants: PerKey<(Option<QueuePermit>, Grant)>,
     /// The answers to the last renewal, if it failed.
     failed_renewal: Vec<NodeVote>,
-    result: Option<Box<FreshResult>>,
+    releaser: Option<Releaser>,
+}
+
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.grants.fmt(f)
+    }
 }
 
 impl LeaseInner {
@@ -216,15 +226,15 @@ impl LeaseInner {
         self.has_succeeded.store(true, Ordering::Release);
     }
 
-    /// The function has `remember`, and has succeeded. The release will store this.
+    /// The lock is released in this way, when the last function under it has ended.
     #[cfg(feature = "remember")]
-    pub(crate) fn remember(&self, result: FreshResult) {
-        self.state().result = Some(Box::new(result));
+    pub(crate) fn release_with(&self, releaser: Releaser) {
+        self.state().releaser = Some(releaser);
     }
 
     /// The run before this one, as it was known when the lock was acquired.
     pub(crate) fn last_run(&self) -> Option<KeptRecord> {
-        self.state().grants.first()?.1.last_run.clone()
+        self.state().grants.first()?.1.last_run().cloned()
     }
 
     /// Whether it was held for a job that has succeeded.
@@ -254,10 +264,10 @@ impl LeaseInner {
             self.record_end(End::Released);
         }
         self.ended.notify_waiters();
-        if let Some(result) = state.result
+        if let Some(release) = state.releaser
             && let Some((permit, grant)) = state.grants.pop()
         {
-            result.store(permit, grant, is_held, &self.options, self.metrics.clone());
+            release(self, permit, grant, is_held);
             return PerKey::new();
         }
         let success = self.options.schedule.filter(|_| self.has_succeeded());
@@ -395,7 +405,6 @@ impl LeaseInner {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while it is locked.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 }

@@ -4,7 +4,6 @@ pub(crate) mod current;
 mod inner;
 mod pacing;
 mod renewer;
-pub(crate) mod result;
 
 use std::fmt;
 use std::sync::Arc;

@@ -25,6 +25,7 @@ use super::LeaseInner;
 use super::pacing::Pacing;
 use crate::runtime::Runtime;
 use crate::telemetry::Loss;
+use crate::util::mutex::Locked;
 use crate::util::time::between;
 
 /// How many leases the task takes or finishes before the connections get their turn.
@@ -86,7 +87,6 @@ impl Renewers {
     }
 
     fn of_callers(&self) -> MutexGuard<'_, HashMap<Id, Weak<Renewer>>> {
-        // Nothing panics while it is locked.
         let renewers = self.of_callers.lock();
         renewers.unwrap_or_else(PoisonError::into_inner)
     }
@@ -197,8 +197,7 @@ impl Renewer {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics while it is locked.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.locked()
     }
 }
 

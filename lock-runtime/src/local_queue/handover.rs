@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 use super::{Needs, QueuePermit};
 use crate::quorum::rules::validity;
-use crate::quorum::{Grant, Release};
+use crate::quorum::{Found, Grant, Release};
 
 /// See the [module](self).
 const LONGEST: Duration = Duration::from_millis(50);
@@ -74,7 +74,7 @@ fn fits(grant: &Grant, needs: &Needs, now: Instant) -> bool {
 pub(crate) fn take_over(mut grant: Grant, needs: Needs) -> Option<Grant> {
     grant.handovers += 1;
     grant.keep_until = None;
-    grant.last_run = None;
+    grant.found = Found::Nothing;
     if needs.fenced {
         grant.fence = Some(grant.fence?.rest()?);
     }

@@ -15,7 +15,7 @@ mod waiters;
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -28,6 +28,7 @@ use crate::key::LockKey;
 use crate::node::Lookup;
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired, Origin, Startup};
+use crate::util::mutex::Locked;
 
 pub(crate) use permit::QueuePermit;
 
@@ -173,7 +174,7 @@ impl LocalQueue {
         needs: Needs,
         until: Until,
         now: Instant,
-    ) -> Result<QueuePermit, Result<Place, LockError>> {
+    ) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
         let mut keys = self.keys();
         if keys.closed_for.contains(&needs.origin) {
             return Err(Err(LockError::shutting_down(key)));
@@ -198,7 +199,7 @@ impl LocalQueue {
         if needs_answer {
             queue.waiters.set_overdue(number);
         }
-        Err(Ok(Place {
+        Err(Ok(QueuePlace {
             queue: Arc::clone(self),
             key: key.clone(),
             number,
@@ -237,21 +238,20 @@ impl LocalQueue {
     }
 
     fn keys(&self) -> MutexGuard<'_, Keys> {
-        // Nothing panics while it is locked.
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.locked()
     }
 }
 
 /// A place in a queue. Dropping it leaves the queue.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct QueuePlace {
     queue: Arc<LocalQueue>,
     key: LockKey,
     number: u64,
     turn: oneshot::Receiver<Result<Turn, NotAcquired>>,
 }
 
-impl Place {
+impl QueuePlace {
     /// Waits for the turn, or until the time of the caller is over and its error is known.
     pub(crate) async fn wait(mut self, until: Until) -> Result<Turn, NotAcquired> {
         match until {
@@ -286,7 +286,7 @@ impl Place {
     }
 }
 
-impl Future for Place {
+impl Future for QueuePlace {
     type Output = Result<Turn, NotAcquired>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -296,7 +296,7 @@ impl Future for Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueuePlace {
     fn drop(&mut self) {
         let mut keys = self.queue.keys();
         let queue = keys.queues.get_mut(&self.key);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::advance;
 
-use super::{LocalQueue, Needs, Place, QueuePermit, Turn, Until};
+use super::{LocalQueue, Needs, QueuePermit, QueuePlace, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, KeptResult, Lookup, Recall};
@@ -41,7 +41,7 @@ impl Site {
         }
     }
 
-    fn join(&self, until: Until) -> Result<QueuePermit, Result<Place, LockError>> {
+    fn join(&self, until: Until) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
         let now = time::now().into_std();
         self.queue.join(&self.key, NEEDS, until, now)
     }
@@ -50,7 +50,7 @@ impl Site {
         self.join(Until::Forever).expect("the queue is empty")
     }
 
-    fn place(&self, until: Until) -> Place {
+    fn place(&self, until: Until) -> QueuePlace {
         let place = self.join(until).expect_err("another caller has the permit");
         place.expect("the caller waits")
     }
@@ -80,7 +80,7 @@ fn poll<T>(future: &mut (impl Future<Output = T> + Unpin)) -> Option<T> {
     future.now_or_never()
 }
 
-fn permit_of(place: &mut Place) -> QueuePermit {
+fn permit_of(place: &mut QueuePlace) -> QueuePermit {
     let turn = poll(place).expect("its turn").expect("a permit");
     turn.permit
 }

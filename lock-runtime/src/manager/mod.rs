@@ -4,12 +4,12 @@ mod installed;
 mod request;
 mod shared_keys;
 mod shutdown;
+mod state;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::acquire::ManagerInner;
 use crate::admin::check::{Report, check};
 use crate::admin::{self, Clear, ForceRelease, Inspection, Listing};
 use crate::config::{DEFAULT_MAX_TTL, DEFAULT_NODE_TIMEOUT, LockManagerBuilder};
@@ -23,8 +23,10 @@ use crate::util::wall_clock::WallClock;
 
 pub(crate) use installed::scoped;
 pub use installed::{install, installed};
-pub use request::{Always, LockRequest, Once, request};
+pub(crate) use request::Acquiring;
+pub use request::{Always, LockRequest, request};
 pub use shutdown::ShutdownReport;
+pub(crate) use state::ManagerInner;
 
 use shutdown::shut_down;
 
@@ -86,7 +88,7 @@ impl LockManager {
     #[must_use]
     pub fn unavailable() -> Self {
         let mut inner = embedded([1, 2, 3, 4, 5].map(MemoryNode::unavailable).map(Arc::new));
-        inner.is_unavailable = true;
+        inner.acquirer.is_unavailable = true;
         Self {
             inner: Arc::new(inner),
         }

@@ -2,18 +2,18 @@
 
 use super::shared_keys;
 use std::marker::PhantomData;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::LockManager;
-use crate::acquire::ManagerInner;
+use super::ManagerInner;
 use crate::error::{LockError, Redacted};
-use crate::jobs::call;
 use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, current};
 use crate::options::{LockOptions, OnLost};
-use crate::quorum::{NotAcquired, Origin, Schedule, Tick};
-use crate::telemetry::{self, CALL_LINES, OUTAGE_LINES};
+use crate::quorum::{NotAcquired, Origin, Schedule};
+use crate::telemetry::{self, CALL_LINES, CallMetrics, OUTAGE_LINES};
 
 /// A request for a lock. Created by [`LockManager::lock`](crate::LockManager::lock) and
 /// [`LockManager::lock_all`](crate::LockManager::lock_all).
@@ -34,10 +34,14 @@ pub struct LockRequest<R = Always> {
 #[non_exhaustive]
 pub struct Always;
 
-/// A [`LockRequest`] for a job that succeeds once for each period or tick.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Once;
+/// How a feature acquires its lock in place of a plain call. It also gets the error of invalid options.
+pub(crate) type Acquiring =
+    for<'a> fn(
+        &'a Arc<ManagerInner>,
+        Result<LockOptions, LockError>,
+        &'a CallMetrics,
+        &'a mut u32,
+    ) -> Pin<Box<dyn Future<Output = Result<Lease, NotAcquired>> + Send + Sync + 'a>>;
 
 /// The request of a guarded function.
 #[doc(hidden)]
@@ -54,46 +58,6 @@ impl LockRequest {
         }
     }
 
-    /// Runs the job successfully once for each period, over all processes, whatever their timers do.
-    ///
-    /// A call returns [`LockError::AlreadyDone`] if the job has succeeded in this period. A job that fails runs again at
-    /// the next call. A timer may ring early by a tenth of the period.
-    ///
-    /// ```
-    /// use std::time::Duration;
-    /// use lock_runtime::{LockError, LockManager};
-    ///
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
-    /// let locks = LockManager::in_memory();
-    /// let report = || {
-    ///     let lock = locks.lock("cron:report").ttl(Duration::from_secs(30));
-    ///     lock.every(Duration::from_secs(300)).run(|_| async { println!("reported") })
-    /// };
-    /// assert!(report().await.is_ok());
-    /// assert!(matches!(report().await, Err(LockError::AlreadyDone { .. })));
-    /// # }
-    /// ```
-    pub fn every(self, every: Duration) -> LockRequest<Once> {
-        self.once(Schedule::Every(every))
-    }
-
-    /// Runs the job successfully once for this tick, over all processes. Use it if your scheduler knows the time at which
-    /// the job is due.
-    ///
-    /// A call returns [`LockError::AlreadyDone`] if the job has succeeded for this tick or a later one. This holds for
-    /// eight days after the run, and for a week after each such call.
-    ///
-    /// With [`wait`](Self::wait), other processes stand by while the job runs. If its process
-    /// dies, one of them runs the job for the same tick.
-    pub fn tick(self, tick: impl Into<Tick>) -> LockRequest<Once> {
-        self.once(Schedule::Tick(tick.into()))
-    }
-
-    fn once(mut self, schedule: Schedule) -> LockRequest<Once> {
-        self.options.schedule = Some(schedule);
-        self.typed()
-    }
-
     /// Acquires the lock. Dropping the [`Lease`] releases it.
     ///
     /// Dropping the future at any point leaves nothing behind. But do not keep the future without polling it. When its
@@ -103,7 +67,7 @@ impl LockRequest {
     ///
     /// [`LockError`] contains the reason.
     pub async fn acquire(self) -> Result<Lease, LockError> {
-        Box::pin(self.acquire_and_count(&mut 0))
+        Box::pin(self.acquire_and_count(None, &mut 0))
             .await
             .map_err(|error| error.into_error(&self.options.first_key()))
     }
@@ -203,10 +167,14 @@ impl<R> LockRequest<R> {
     }
 
     /// Acquires the lock. `attempts`: counts how often the nodes were asked.
-    pub(crate) async fn acquire_and_count(&self, attempts: &mut u32) -> Result<Lease, NotAcquired> {
+    pub(crate) async fn acquire_and_count(
+        &self,
+        how: Option<Acquiring>,
+        attempts: &mut u32,
+    ) -> Result<Lease, NotAcquired> {
         let name = self.options.name;
         let lease = match self.find_manager() {
-            Ok(manager) => acquire(&manager, &self.options, attempts).await,
+            Ok(manager) => acquire(&manager, &self.options, how, attempts).await,
             Err(error) => {
                 telemetry::count_refused(name);
                 Err(error.into())
@@ -227,21 +195,20 @@ impl<R> LockRequest<R> {
 async fn acquire(
     manager: &Arc<ManagerInner>,
     options: &LockOptions,
+    how: Option<Acquiring>,
     attempts: &mut u32,
 ) -> Result<Lease, NotAcquired> {
     let metrics = manager.meters.of(options.name);
     let call = metrics.call();
-    let is_job = options.is_job();
-    match options.schedule {
-        Some(Schedule::Every(every)) => metrics.job(Some(every)),
-        _ if is_job => metrics.job(None),
-        _ if options.remember.is_some() => metrics.remembers(),
-        _ => {}
+    if options.remember.is_some() {
+        metrics.remembers();
+    } else if options.is_job() {
+        metrics.job(options.schedule.and_then(Schedule::period));
     }
-    let lease = match check(manager, options.clone()) {
-        checked if is_job => Box::pin(call::acquire(manager, checked, &metrics, attempts)).await,
-        Ok(options) => manager.acquire(options, &metrics, attempts).await,
-        Err(error) => Err(error.into()),
+    let lease = match (how, check(manager, options.clone())) {
+        (Some(acquire), checked) => acquire(manager, checked, &metrics, attempts).await,
+        (None, Ok(options)) => manager.acquirer.acquire(options, &metrics, attempts).await,
+        (None, Err(error)) => Err(error.into()),
     };
     call.ended(NotAcquired::outcome(&lease));
     lease

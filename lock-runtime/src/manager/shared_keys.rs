@@ -1,13 +1,13 @@
 //! Finds calls that would get the stored values of another key, or of another function.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::PoisonError;
 
-use crate::acquire::ManagerInner;
+use super::ManagerInner;
 use crate::error::LockError;
-use crate::node::redis::keys;
+use crate::node::is_alias;
 use crate::options::LockOptions;
 use crate::telemetry::SETTING_LINES;
+use crate::util::mutex::Locked;
 
 /// For how many keys a manager stores the function.
 const MOST_KEYS: usize = 1024;
@@ -19,7 +19,7 @@ pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Res
     }
     let (name, prefix) = (options.name, &manager.quorum.prefix);
     let mut all = options.keys.iter();
-    let Some(key) = all.find(|key| keys::is_alias(key.as_str(), prefix)) else {
+    let Some(key) = all.find(|key| is_alias(key.as_str(), prefix)) else {
         return Ok(());
     };
     if options.has_braces_from_data {
@@ -49,11 +49,7 @@ pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
         .filter(|template| template.contains(char::is_alphanumeric))
         .map(|template| BuildHasherDefault::<DefaultHasher>::default().hash_one(template));
     let others = {
-        // Nothing panics while it is locked.
-        let mut names = manager
-            .remembering
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut names = manager.remembering.locked();
         if names.len() >= MOST_KEYS {
             names.retain(|(is_template, _), _| *is_template);
         }

@@ -8,7 +8,7 @@ use futures_util::future::{Either, select};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::acquire::ManagerInner;
+use super::ManagerInner;
 use crate::quorum::{Origin, Quorum};
 
 /// The time for stopped functions to be dropped. The nodes then have the same time to confirm the releases. Each has
@@ -31,7 +31,7 @@ pub(crate) async fn shut_down(manager: &Arc<ManagerInner>, grace: Duration) -> S
     let quorum = &manager.quorum;
     let stopped_before = quorum.counters.stopped.get();
     quorum.lifecycle.drain();
-    manager.queue.close(Origin::New);
+    manager.acquirer.queue.close(Origin::New);
     let (mut caller, done) = oneshot::channel();
     let work = Arc::clone(manager);
     quorum.runtime.spawn(async move {
@@ -59,12 +59,12 @@ async fn finish(manager: &ManagerInner, grace: Duration) {
         ..
     } = &*manager.quorum;
     let last = node_timeout.saturating_add(LAST);
-    manager.renewers.release_lost();
+    manager.acquirer.renewers.release_lost();
     let _ = timeout(grace, lifecycle.grants.empty()).await;
     manager.quorum.stop();
-    manager.queue.close(Origin::Running);
+    manager.acquirer.queue.close(Origin::Running);
     if lifecycle.grants.count() > 0 {
-        manager.renewers.stop();
+        manager.acquirer.renewers.stop();
         // A function that cannot be stopped keeps its lock, so that no other one runs at the same time.
         manager
             .quorum

@@ -5,7 +5,6 @@ mod memory;
 pub(crate) mod redis;
 mod reply;
 mod request;
-mod scan;
 mod stored;
 pub(crate) mod watch;
 
@@ -21,17 +20,18 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::Vote;
 use crate::util::time;
-use redis::admin::facts::{Found, Server};
 
 pub(crate) use crate::telemetry::Failure;
 pub(crate) use crate::token::{LockOwner, Token, Tokens};
 pub(crate) use memory::MemoryNode;
+pub(crate) use redis::admin::facts::{Diagnosis, Found};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
+/// Every kind of node refuses the same keys, so that a test in memory finds such a key.
+pub(crate) use redis::keys::{is_alias, reserved};
 pub(crate) use reply::{Receive, ReplyTo};
-pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request};
-pub(crate) use scan::Scan;
+pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request, Scan};
 pub(crate) use stored::record::{
-    Counts, EARLY, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
+    Counts, EARLY_DIVISOR, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
 };
 pub(crate) use stored::result::{Content, KeptResult, Kind, Recall, ResultLimit};
 pub(crate) use stored::{Kept, Lookup};
@@ -43,7 +43,14 @@ pub(crate) const FIRST_CONNECTION: Duration = Duration::from_secs(5);
 /// An answer that a caller waits for. The caller also limits the time, with [`Deadline::limit`].
 pub(crate) type Pending<T> = Pin<Box<dyn Future<Output = Result<T, NodeError>> + Send + Sync>>;
 
-/// One voter. Every operation is atomic on the node, and changes a lock only for its owner.
+/// One voter. The locks are only safe if each kind of node keeps this contract:
+///
+/// - Every operation is atomic on the node, and changes a lock only for its owner. [`Action`] and [`Answer`] define each
+///   request. The node in memory is the reference.
+/// - A lock lasts for at least its TTL from the moment in which it was requested, except for the drift of clocks.
+/// - Fencing tokens, records and results outlive the lock, each for its own time.
+/// - A node that may have lost writes answers [`NodeError::Abstains`] until all locks from that time have expired.
+/// - No method blocks, logs or runs code of users, because the thread that renews the locks calls them.
 pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// The name for operators. It never contains a password.
     fn name(&self) -> &Arc<str>;
@@ -52,6 +59,9 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     ///
     /// Requests for one key are executed in the order in which they were sent. So a release always finds the lock that
     /// an earlier request has taken.
+    ///
+    /// The node has to call [`Request::may_leave`] in the same step in which it fixes that order, and must not send the request
+    /// after an error. Otherwise a request could take the lock after its release, or the release would skip this node.
     fn send(&self, request: &Arc<Request>, reply: ReplyTo);
 
     /// The holder of a lock, for a caller that waits for it. The node also reports the next change, if it can.
@@ -93,8 +103,8 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     }
 
     /// Examines the servers of the node.
-    fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Server>> {
-        Box::pin(ready(vec![Server {
+    fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Diagnosis>> {
+        Box::pin(ready(vec![Diagnosis {
             name: Arc::clone(self.name()),
             found: Found::Embedded,
         }]))

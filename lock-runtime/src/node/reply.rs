@@ -1,10 +1,11 @@
 //! Delivers the answer to a request.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
 
 use super::{Answer, NodeError};
+use crate::util::mutex::Locked;
 
 /// Gets the answers of nodes. It is called on the thread that reads them, and must not block.
 pub(crate) trait Receive: Send + Sync {
@@ -56,7 +57,7 @@ struct Waiting(Mutex<Option<oneshot::Sender<Result<Answer, NodeError>>>>);
 
 impl Receive for Waiting {
     fn receive(self: Arc<Self>, _: usize, answer: Result<Answer, NodeError>) {
-        let sender = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let sender = self.0.locked().take();
         if let Some(sender) = sender {
             // The future may have been dropped.
             let _ = sender.send(answer);

@@ -1,5 +1,6 @@
 //! What a node is asked about a lock, and what it answers.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -7,7 +8,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::redis::commands::encoder::Packed;
-use super::redis::keys;
 use super::{Deadline, Kept, LockOwner, Lookup, NodeError, ResultLimit, Token};
 
 /// One try to get a lock, and then the lock. All its requests share this.
@@ -141,18 +141,9 @@ impl Answer {
 /// A fencing token that nodes store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fence {
-    /// The key that stores it.
-    pub(crate) key: Arc<str>,
     pub(crate) token: u64,
     /// How long it is stored.
     pub(crate) ttl: Duration,
-}
-
-impl Fence {
-    pub(crate) fn of(lock: &str, token: u64, ttl: Duration) -> Self {
-        let key = keys::fence(lock);
-        Self { key, token, ttl }
-    }
 }
 
 impl Request {
@@ -232,6 +223,34 @@ impl SentSet {
 
     pub(crate) fn contains(&self, node: usize) -> bool {
         self.0.load(Ordering::Acquire) & (1 << node) != 0
+    }
+}
+
+/// A search for the locks and jobs on one node.
+#[derive(Debug)]
+pub(crate) struct Scan {
+    /// The beginning of the keys, with the prefix.
+    pub(crate) start: String,
+    pub(crate) limit: usize,
+    /// The time for each request of the search.
+    pub(crate) timeout: Duration,
+}
+
+impl Scan {
+    /// Whether [`add`](Self::add) would keep this key.
+    pub(crate) fn needs(&self, found: &BTreeSet<String>, key: &str) -> bool {
+        key.starts_with(&self.start)
+            && (found.len() < self.limit || found.last().is_some_and(|last| key < last.as_str()))
+    }
+
+    /// Keeps the first keys in alphabetical order, so that all nodes keep the same ones.
+    pub(crate) fn add(&self, found: &mut BTreeSet<String>, key: &str) {
+        if self.needs(found, key) {
+            found.insert(key.to_owned());
+            if found.len() > self.limit {
+                found.pop_last();
+            }
+        }
     }
 }
 

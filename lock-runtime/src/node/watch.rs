@@ -3,8 +3,9 @@
 //! A Redis server reports a change of a key once, to the connection that has asked for it (`CLIENT TRACKING`). So a
 //! waiting caller asks again after each report. All reports of a connection arrive here.
 
+use crate::util::mutex::Locked;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use redis::{PushKind, Value};
 use tokio::sync::Notify;
@@ -79,8 +80,7 @@ impl Watches {
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Vec<Arc<Notify>>>> {
-        // Nothing panics while it is locked.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

@@ -116,7 +116,10 @@ impl Grant {
         let needed = quorum.majority();
         for _ in 0..ROUNDS {
             quorum.fences.learn(proposal);
-            let fence = Fence::of(&self.owner.key, proposal.last(), quorum.fences.ttl);
+            let fence = Fence {
+                token: proposal.last(),
+                ttl: quorum.fences.ttl,
+            };
             let action = Action::RaiseFence(fence);
             let request = Request::new(&self.owner, action, quorum.deadline());
             let accepted = Accepted { proposal, needed };

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::release::success::Success;
+use super::release::Success;
 use super::release::{Release, Releasing};
 use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
-use super::stored::reserved_memory::Reservation;
+use super::stored::Found;
 use super::{Quorum, Wanted};
 use crate::key::LockKey;
-use crate::node::{Fence, Kept, KeptRecord, KeptResult, Ownership, Token};
+use crate::node::{Fence, Kept, Ownership, Token};
 use crate::telemetry::CallMetrics;
 
 /// See the [module](self).
@@ -36,13 +36,7 @@ pub(crate) struct Grant {
     pub(crate) released_by: Option<CallMetrics>,
     /// How often it was handed over in this process.
     pub(crate) handovers: u32,
-    /// The last successful run of the job, when this was granted.
-    pub(crate) last_run: Option<KeptRecord>,
-    /// The fencing token of the last clearing of the job.
-    pub(super) cleared: u64,
-    /// The last result that the nodes had, when this was granted.
-    pub(super) result: Option<Box<KeptResult>>,
-    pub(super) reservation: Option<Reservation>,
+    pub(crate) found: Found,
     /// A node only frees the lock if it stores the result.
     pub(super) keeps_lock: bool,
     success: Option<Box<Success>>,
@@ -70,10 +64,7 @@ impl Grant {
             was_granted: false,
             released_by: None,
             handovers: 0,
-            last_run: None,
-            cleared: 0,
-            result: None,
-            reservation: None,
+            found: Found::Nothing,
             keeps_lock: wanted.held_as.is_some(),
             success: None,
             is_released: false,
@@ -93,8 +84,10 @@ impl Grant {
     /// The largest of its fencing tokens, which the nodes store.
     pub(super) fn last_fence(&self) -> Option<Fence> {
         let ttl = self.quorum.fences.ttl;
-        self.fence
-            .map(|block| Fence::of(&self.owner.key, block.last(), ttl))
+        self.fence.map(|block| Fence {
+            token: block.last(),
+            ttl,
+        })
     }
 
     pub(crate) fn renewal(&self) -> Renewal {

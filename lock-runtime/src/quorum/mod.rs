@@ -7,7 +7,6 @@
 //! - A split vote is settled (see [`contention`]).
 //! - Each request for a lock is followed by its release, on the same connection (see [`grant`]).
 
-mod bootstrap;
 mod capacity;
 mod contention;
 pub(crate) mod expiry;
@@ -15,7 +14,6 @@ mod fencing;
 pub(crate) mod force_release;
 mod grant;
 mod lifecycle;
-mod pacing;
 mod refusal;
 mod release;
 mod renewal;
@@ -36,7 +34,6 @@ use tokio::sync::SemaphorePermit;
 
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
-use crate::node::redis::keys;
 use crate::node::{
     Deadline, Holder, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
     Tokens, WaiterId, Watched,
@@ -52,21 +49,21 @@ pub(crate) use lifecycle::{Lifecycle, Origin, wait_until};
 pub(crate) use release::{Release, Unconfirmed};
 pub(crate) use renewal::Renewed;
 pub(crate) use startup::Startup;
-pub(crate) use stored::record::Schedule;
+pub(crate) use stored::Found;
 pub use stored::record::Tick;
+pub(crate) use stored::record::{Schedule, Window};
 pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
 pub(crate) use verdict::NotAcquired;
 
-use bootstrap::bootstrap;
-use capacity::Capacity;
-use pacing::Pacing;
+use capacity::{Capacity, Pacing};
 use release::other_processes::OtherProcesses;
 use release::{Backlogs, Retries};
 use replies::Reply;
 use round::Round;
 use rules::ranking;
 use rules::votes::{Decision, majority};
-use stored::reserved_memory::Room;
+use startup::bootstrap;
+use stored::reserved_memory::ReservedMemory;
 
 /// The nodes of a manager, and everything that a request to them needs.
 #[derive(Debug)]
@@ -87,7 +84,7 @@ pub(crate) struct Quorum {
     backlogs: Backlogs,
     retries: Retries,
     tokens: Tokens,
-    pub(crate) room: Room,
+    pub(crate) reserved_memory: ReservedMemory,
     pub(crate) other_processes: OtherProcesses,
 }
 
@@ -167,7 +164,7 @@ impl Quorum {
             pacing: Pacing::default(),
             capacity: Capacity::default(),
             tokens: Tokens::default(),
-            room: Room::default(),
+            reserved_memory: ReservedMemory::default(),
             other_processes: OtherProcesses::default(),
         }
     }
@@ -180,7 +177,7 @@ impl Quorum {
 
     /// Why this key cannot be a lock on these nodes, if it cannot.
     pub(crate) fn reserved(&self, key: &LockKey) -> Option<&'static str> {
-        keys::reserved(key.as_str(), &self.prefix)
+        crate::node::reserved(key.as_str(), &self.prefix)
     }
 
     /// Makes one attempt to get a lock, which can need several rounds.

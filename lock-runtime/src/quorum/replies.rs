@@ -2,13 +2,14 @@
 //! when the result is clear.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 
 use smallvec::SmallVec;
 
 use super::rules::votes::{self, Ballot, Decision};
 use crate::node::{Answer, Node, NodeError, Receive, ReplyTo, Request};
+use crate::util::mutex::Locked;
 
 /// The answer of one node. `None`: it has not answered yet.
 pub(super) type Reply = Option<Result<Answer, NodeError>>;
@@ -160,8 +161,7 @@ impl<C: Collector> Inbox<C> {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while it is locked.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 }
 

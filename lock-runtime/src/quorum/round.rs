@@ -3,23 +3,22 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::fencing::ROUNDS;
 use super::grant::Grant;
 use super::refusal::{self, is_objection};
 use super::replies::{Count, Inbox, Reply, decide, stored_tokens};
-use super::rules::fence::{Settled, settle};
 use super::rules::votes::Decision;
-use super::verdict::{NotAcquired, done, lacks_record, last_result, last_run, may_settle, verdict};
+use super::stored::record;
+use super::verdict::{NotAcquired, done, lacks_record, verdict};
 use super::{Quorum, Wanted};
 use crate::error::LockError;
-use crate::node::{Action, Answer, Kept, KeptResult, Lookup, Recall, Request, TOKEN_LIMIT};
+use crate::node::{Action, Answer, Kept, Lookup, Request};
 use crate::telemetry::{self, QuorumOutcome};
 
 /// See the [module](self).
 pub(super) struct Round {
     pub(super) grant: Grant,
     pub(super) wanted: Wanted,
-    replies: Arc<Inbox<Count>>,
+    pub(super) replies: Arc<Inbox<Count>>,
     /// A node was asked again, although it may have granted the earlier request.
     is_unsure: AtomicBool,
 }
@@ -57,7 +56,7 @@ impl Round {
         });
     }
 
-    fn request(&self, lookup: Option<Lookup>, chosen: impl Fn(usize, &Reply) -> bool) {
+    pub(super) fn request(&self, lookup: Option<Lookup>, chosen: impl Fn(usize, &Reply) -> bool) {
         let action = Action::Acquire {
             ttl: self.grant.ttl,
             fence: self.grant.last_fence(),
@@ -81,23 +80,15 @@ impl Round {
     /// Waits until the votes have a result.
     pub(super) async fn decide(&self) -> Decision {
         let decision = self.count().await;
-        if decision == Decision::NoQuorum
-            && self.read(|replies| replies.contains(&Some(Ok(Answer::Full))))
-        {
-            // A missing answer may have a result. Then the full nodes grant the lock to settle it.
-            self.replies.all().await;
+        match self.wanted.lookup {
+            Some(Lookup::Result(_)) if !matches!(decision, Decision::Granted | Decision::Done) => {
+                Box::pin(self.ask_to_settle(decision)).await
+            }
+            _ => decision,
         }
-        if matches!(decision, Decision::Granted | Decision::Done) || !self.read(may_settle) {
-            return decision;
-        }
-        // The nodes do not agree on a result. The caller needs their locks to settle it.
-        self.request(Some(Lookup::Result(Recall::Over)), |_, reply| {
-            matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full)))
-        });
-        self.count().await
     }
 
-    async fn count(&self) -> Decision {
+    pub(super) async fn count(&self) -> Decision {
         self.replies.enough().await;
         self.spare_refusing_nodes();
         self.read(|replies| verdict(self.wanted.lookup, replies))
@@ -187,7 +178,7 @@ impl Round {
             Box::pin(self.prepare(recall)).await?;
         } else if self.grant.fence.is_some() {
             let stored = self.read(stored_tokens);
-            (self.grant.cleared, self.grant.last_run) = self.read(last_run);
+            self.grant.found = self.read(record::found);
             self.grant.settle_fence(&stored).await?;
         }
         self.grant.check_time()?;
@@ -211,50 +202,11 @@ impl Round {
         self.spare_refusing_nodes();
     }
 
-    /// Makes sure that a majority has stored the fencing token, and finds the last result.
-    ///
-    /// A node has to do both in one step, because the result of an earlier holder could arrive in between. So a larger token
-    /// is proposed with a new request for the lock.
-    async fn prepare(&mut self, recall: Recall) -> Result<(), NotAcquired> {
-        let quorum = Arc::clone(&self.grant.quorum);
-        let again = if recall == Recall::Clear {
-            recall
-        } else {
-            Recall::Over
-        };
-        let mut found: Option<KeptResult> = None;
-        for _ in 0..ROUNDS {
-            let Some(proposal) = self.grant.fence else {
-                break;
-            };
-            let stored = self.read(|replies| {
-                found = last_result(found.as_ref(), replies, recall);
-                stored_tokens(replies)
-            });
-            let smallest = found.as_ref().map_or(0, |result| result.token + 1);
-            let token = match settle(proposal, &stored, quorum.majority()) {
-                Settled::Accepted if smallest <= proposal.token() => {
-                    self.grant.result = found.map(Box::new);
-                    return Ok(());
-                }
-                Settled::Accepted => smallest,
-                Settled::Raise(token) => token.max(smallest),
-            };
-            if token >= TOKEN_LIMIT {
-                break;
-            }
-            self.grant.fence = Some(proposal.moved_to(token));
-            quorum.fences.learn(proposal.moved_to(token));
-            // A late answer to the smaller token must not count.
-            self.replies = inbox(&quorum);
-            self.is_unsure.store(true, Ordering::Relaxed);
-            self.request(Some(Lookup::Result(again)), |_, _| true);
-            let decision = self.count().await;
-            if decision != Decision::Granted {
-                return Err(self.not_acquired(decision));
-            }
-        }
-        Err(self.grant.unfenced().into())
+    /// Requests the lock from all nodes again. A late answer to an earlier request does not count.
+    pub(super) fn begin_again(&mut self, lookup: Lookup) {
+        self.replies = inbox(&self.grant.quorum);
+        self.is_unsure.store(true, Ordering::Relaxed);
+        self.request(Some(lookup), |_, _| true);
     }
 
     /// Whether this node has answered that the job is done.
@@ -262,7 +214,7 @@ impl Round {
         matches!(self.reply(node), Some(Ok(Answer::Done(_))))
     }
 
-    fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
+    pub(super) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
         let lookup = self.wanted.lookup;
         self.replies.read(|replies| {
             let Some(record) = done(lookup, replies) else {
@@ -294,6 +246,3 @@ impl Grant {
         Err(LockError::no_quorum(&self.key, late, Vec::new()))
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,7 @@
 //! `remember`: the `Ok` value of a function is stored, and later calls with the same key return it.
 
 pub(crate) mod codec;
+mod store;
 
 use std::marker::PhantomData;
 use std::pin::pin;
@@ -15,13 +16,13 @@ use crate::error::{LockError, Redacted};
 use crate::guard::fallback::error_text;
 use crate::guard::{Finish, Guard, running_lease};
 use crate::lease::Lease;
-use crate::lease::result::FreshResult;
 use crate::manager::LockRequest;
 use crate::node::{Content, Kept, Kind};
 use crate::options::{LockOptions, Remembering};
 use crate::quorum::NotAcquired;
 use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
 use codec::{Codec, Storable, Written, fingerprint};
+use store::FreshResult;
 
 /// A [`LockRequest`] whose result is stored. `C` is what happens if the caller is dropped: [`Finish`] or [`Stop`].
 #[derive(Clone, Copy, Debug)]
@@ -202,7 +203,7 @@ impl Guard {
             let body = pin!(body);
             self.run(body).await
         };
-        let limit = self.held().inner().quorum.room.max_result_size;
+        let limit = self.held().inner().quorum.reserved_memory.max_result_size;
         let json = outcome
             .iter()
             .flatten()
@@ -249,11 +250,16 @@ impl Guard {
             .as_ref()
             .map_or(Duration::ZERO, |remember| remember.life);
         let (caller, other) = oneshot::channel();
-        self.held().inner().remember(FreshResult {
+        let result = FreshResult {
             content,
             life,
             caller,
-        });
+        };
+        self.held()
+            .inner()
+            .release_with(Box::new(|lease, permit, grant, is_held| {
+                result.store(lease, permit, grant, is_held)
+            }));
         self.lease = None;
         if let Some(reason) = reason
             && let Some(left_out) = CALL_LINES.may_log(options.name, "no value")

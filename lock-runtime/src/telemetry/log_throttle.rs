@@ -3,9 +3,10 @@
 //! The first failure of a function is logged at once. Further ones are counted for a while, and the next line has their
 //! number.
 
+use crate::util::mutex::Locked;
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// For how long a line about calls is not repeated.
@@ -58,7 +59,7 @@ impl LogThrottle {
     }
 
     fn may_log_at(&self, now: Instant, name: &'static str, event: &'static str) -> Option<u64> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.locked();
         if lines.len() >= MOST {
             lines.clear();
         }
@@ -92,7 +93,7 @@ impl LogThrottle {
     }
 
     fn succeeded_at(&self, now: Instant, name: &'static str) -> Option<u64> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.locked();
         let mut left_out = None;
         lines.retain(|(of, _), line| {
             if *of != name {

@@ -3,6 +3,7 @@
 //! They are code of the user, and may block: a log writer does if standard output is a full pipe. So the thread that
 //! renews the locks only queues its reports, and a thread of their own runs them. All other threads report at once.
 
+use crate::util::mutex::Locked;
 use std::cell::Cell;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -130,8 +131,7 @@ impl Reports {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics while it is locked.
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.locked()
     }
 }
 

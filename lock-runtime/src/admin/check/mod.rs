@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::node::redis::admin::facts::{Found, Server};
+use crate::node::redis::admin::facts::{Diagnosis, Found};
 use crate::node::{Deadline, Node};
 use crate::quorum::Quorum;
 
@@ -35,7 +35,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
     let stopped = |node: &Arc<dyn Node>| {
         let name = Arc::clone(node.name());
         let found = Found::Down("the lock manager has stopped".into());
-        vec![Server { name, found }]
+        vec![Diagnosis { name, found }]
     };
     let diagnoses = diagnoses
         .await

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::finding::{DownCause, Finding, Severity};
 use super::findings::{Deployment, findings, lacks};
 use crate::node::VotingState;
-use crate::node::redis::admin::facts::{Facts, Found, Missing, Server};
+use crate::node::redis::admin::facts::{Diagnosis, Facts, Found, Missing};
 use crate::util::fmt::Table;
 
 const NO_PERMISSION: &str = "no permission";
@@ -103,7 +103,7 @@ impl Report {
 }
 
 impl ServerReport {
-    fn new(node: &Arc<str>, server: &Server) -> Self {
+    fn new(node: &Arc<str>, server: &Diagnosis) -> Self {
         let mut report = Self {
             node: Arc::clone(node),
             server: Arc::clone(&server.name),

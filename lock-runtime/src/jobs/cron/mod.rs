@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
-use super::timetable::Calendar;
+use crate::options::Calendar;
 
 /// A cron expression and its time zone. Parse one at the start of your service if it comes from settings.
 ///

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::ToCron;
-use crate::jobs::timetable::Timetable;
-use crate::manager::{LockRequest, Once};
+use crate::jobs::Once;
+use crate::manager::LockRequest;
+use crate::options::Timetable;
 
 const DEFAULT_CATCH_UP: Duration = Duration::from_secs(3600);
 

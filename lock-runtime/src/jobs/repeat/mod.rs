@@ -179,6 +179,7 @@ impl Repeating {
             }
             self.locks
                 .inner
+                .acquirer
                 .pause(wakes.into_future().map(drop))
                 .await?;
         }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
 
 use super::missed::Missed;
-use crate::acquire::ManagerInner;
 use crate::error::LockError;
 use crate::jobs::reports::{Pause, Report};
 use crate::key::LockKey;
-use crate::node::{EARLY, Kept};
+use crate::manager::ManagerInner;
+use crate::node::{EARLY_DIVISOR, Kept};
 use crate::quorum::{NotAcquired, Schedule};
 use crate::util::fmt::Utc;
 use crate::util::time::Backoff;
@@ -33,7 +33,7 @@ impl Wake {
         match self {
             Self::Due(time) => manager.quorum.wall_clock.sleep_until(time).await,
             Self::At(at) => sleep(at.saturating_duration_since(manager.quorum.runtime.now())).await,
-            Self::Free(key) => manager.until_free(&key).await,
+            Self::Free(key) => manager.acquirer.until_free(&key).await,
         }
     }
 }
@@ -107,7 +107,10 @@ impl Plan {
             }
             (Err(NotAcquired::Done(Kept::Run(last))), Schedule::Every(every)) => {
                 self.failures = None;
-                Wake::At(later(report.at, last.until(every).max(every / EARLY)))
+                Wake::At(later(
+                    report.at,
+                    last.until(every).max(every / EARLY_DIVISOR),
+                ))
             }
             (Ok(_) | Err(NotAcquired::Done(_)), Schedule::Cron(window)) => Wake::Due(window.next),
             (Err(NotAcquired::Refused(error)), _) if error.is_busy() || is_running => {

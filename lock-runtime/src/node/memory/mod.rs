@@ -8,20 +8,20 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::future::ready;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 
-use super::redis::admin::facts::{Found, Server};
-use super::redis::keys;
 use super::watch::Watches;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeyState, LockOwner, Lookup,
     MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request, Scan, Token,
     VotingState, WaiterId, Watched,
 };
+use super::{Diagnosis, Found};
 use crate::token::FORCED;
+use crate::util::mutex::Locked;
 use crate::util::time;
 use crate::util::wall_clock::WallClock;
 use state::State;
@@ -67,8 +67,7 @@ impl MemoryNode {
         if !self.is_available.load(Ordering::Relaxed) {
             return Err(UNAVAILABLE.into());
         }
-        // Nothing panics while it is locked.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.locked();
         let now = time::now();
         state.locks.expire(now);
         state.fences.expire(now);
@@ -158,7 +157,7 @@ impl MemoryNode {
                 if !is_ours || fence.is_some() {
                     state.locks.set(key, token.owner(), *ttl)?;
                 }
-                let stored = state.store(fence.as_ref())?.max(of_record);
+                let stored = state.store(key, fence.as_ref())?.max(of_record);
                 Ok(Answer::Granted { stored, record })
             }
             Action::Renew { ttl, fence, .. } => {
@@ -168,13 +167,15 @@ impl MemoryNode {
                 state.locks.set(key, token.owner(), *ttl)?;
                 // A renewal also keeps its own token alive.
                 if let Some(fence) = fence
-                    && state.store(Some(fence))? == fence.token
+                    && state.store(key, Some(fence))? == fence.token
                 {
-                    state.fences.set(&fence.key, fence.token, fence.ttl)?;
+                    state.fences.set(key, fence.token, fence.ttl)?;
                 }
                 Ok(Answer::granted(0))
             }
-            Action::RaiseFence(fence) if is_ours => state.store(Some(fence)).map(Answer::granted),
+            Action::RaiseFence(fence) if is_ours => {
+                state.store(key, Some(fence)).map(Answer::granted)
+            }
             Action::RaiseFence(_) => Err("the lock is not ours there".into()),
             Action::Look if is_ours => Ok(Answer::Held(token.owner())),
             Action::Look => Ok(other.map_or(Answer::Free, Answer::Held)),
@@ -273,7 +274,7 @@ impl Node for MemoryNode {
         self.answer(|state| {
             Ok(KeyState {
                 holder: state.holder(&key),
-                fence: state.fences.get(&keys::fence(&key)).copied(),
+                fence: state.fences.get(&key).copied(),
                 record: state.record(&key),
                 result: state.result(&key),
                 is_unreadable: false,
@@ -302,13 +303,13 @@ impl Node for MemoryNode {
         })
     }
 
-    fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Server>> {
+    fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Diagnosis>> {
         let found = match self.state() {
             Ok(_) => Found::Embedded,
             Err(error) => Found::Down(error.into()),
         };
         let name = Arc::clone(&self.name);
-        Box::pin(ready(vec![Server { name, found }]))
+        Box::pin(ready(vec![Diagnosis { name, found }]))
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::node::redis::keys;
 use crate::node::{
     Fence, ForceReleaseRequest, Holder, KeptRecord, KeptResult, LockOwner, NodeError, Record,
 };
@@ -112,7 +111,7 @@ impl State {
         let (token, left) = self
             .result(key)
             .map_or((0, Duration::ZERO), |stored| (stored.token, stored.left));
-        let promised = self.fences.get(&keys::fence(key)).copied().unwrap_or(0);
+        let promised = self.fences.get(key).copied().unwrap_or(0);
         if token >= result.token || promised > result.token && !result.is_chosen {
             return Ok(token == result.token);
         }
@@ -122,11 +121,15 @@ impl State {
     }
 
     /// Stores a fencing token unless a larger one is stored. Returns the one before.
-    pub(super) fn store(&mut self, fence: Option<&Fence>) -> Result<u64, NodeError> {
+    pub(super) fn store(
+        &mut self,
+        key: &Arc<str>,
+        fence: Option<&Fence>,
+    ) -> Result<u64, NodeError> {
         let Some(fence) = fence else { return Ok(0) };
-        let stored = self.fences.get(&fence.key).copied().unwrap_or(0);
+        let stored = self.fences.get(key).copied().unwrap_or(0);
         if fence.token > stored {
-            self.fences.set(&fence.key, fence.token, fence.ttl)?;
+            self.fences.set(key, fence.token, fence.ttl)?;
         }
         Ok(stored)
     }

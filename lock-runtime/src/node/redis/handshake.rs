@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::commands::{NATIVE_RELEASE, NOTHING, Pair, RELEASE, RENEW, Script};
 use super::config::ServerConfig;
 use super::connection::{
-    Address, Connection, Driver, Evidence, Lookup, Transport, explain, text, without_password,
+    Address, Connection, Driver, Evidence, NameLookup, Transport, explain, text, without_password,
 };
 use super::credentials::with_hint;
 use super::info::{Identity, SECTIONS, check_role, info_field, missing_for_restarts};
@@ -46,7 +46,7 @@ pub(super) struct Opened {
 pub(super) struct History {
     first_seen: FirstSeen,
     pub(super) logged: RecentReasons,
-    lookup: Lookup,
+    lookup: NameLookup,
 }
 
 pub(super) async fn open(

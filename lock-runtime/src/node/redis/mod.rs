@@ -11,7 +11,7 @@ mod connection;
 pub(crate) mod credentials;
 mod handshake;
 mod info;
-pub(crate) mod keys;
+pub(super) mod keys;
 mod login;
 mod managed_connection;
 mod replicas;
@@ -47,7 +47,7 @@ use super::{
     RefusalKind, ReplyTo, Request, Scan, VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
-use admin::facts::{Found, Server as ServerReport};
+use admin::facts::{Diagnosis, Found};
 use admin::inspect::holder;
 use admin::{diagnostics, inspect, scan};
 use cluster::{Cluster, Servers, Share, send_each};
@@ -383,7 +383,7 @@ impl Node for RedisNode {
         Box::pin(async move { scan::all(&self.servers, &scan).await })
     }
 
-    fn diagnose(self: Arc<Self>, deadline: Deadline) -> BoxFuture<'static, Vec<ServerReport>> {
+    fn diagnose(self: Arc<Self>, deadline: Deadline) -> BoxFuture<'static, Vec<Diagnosis>> {
         Box::pin(async move {
             let shares = self.servers.wait_for_shares(&self.config.prefix, deadline);
             let late = || ConnectError::from(deadline.missed());
@@ -391,7 +391,7 @@ impl Node for RedisNode {
             let shares = match shares.unwrap_or_else(|_| Err(late())) {
                 Ok(shares) => shares,
                 Err(error) => {
-                    return vec![ServerReport {
+                    return vec![Diagnosis {
                         name: Arc::clone(&self.config.name),
                         found: Found::Down(error),
                     }];
@@ -403,7 +403,7 @@ impl Node for RedisNode {
                     Ok(diagnostics::diagnose(&server, share.slot).await?)
                 };
                 let diagnosis = timeout_at(deadline.at(), diagnosis).await;
-                ServerReport {
+                Diagnosis {
                     name: Arc::clone(&share.server.config.name),
                     found: match diagnosis.unwrap_or_else(|_| Err(late())) {
                         Ok(facts) => Found::Facts(Box::new(facts)),

@@ -10,13 +10,14 @@
 //! After a failover to a replica that confirmed a lock, the lock is still there. If there are more replicas than have
 //! to confirm it, another one may be promoted.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use redis::Cmd;
 use tokio::sync::Semaphore;
 
 use crate::node::NodeError;
+use crate::util::mutex::Locked;
 
 /// How many replicas have the writes, or why this is unknown.
 pub(super) type Confirmed = Result<u64, Arc<str>>;
@@ -88,8 +89,7 @@ impl Replicas {
     }
 
     fn last(&self) -> MutexGuard<'_, Last> {
-        // Nothing panics while it is locked.
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.locked()
     }
 }
 

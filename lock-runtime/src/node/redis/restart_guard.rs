@@ -21,7 +21,7 @@
 //!
 //! A server also stores for how long its vote did not count. A client with a larger `max_ttl` waits longer.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use redis::{Cmd, Value};
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use super::config::ServerConfig;
 use super::info::info_field;
 use crate::node::{NodeError, VotingState};
+use crate::util::mutex::Locked;
 
 /// How long a server stores this. Each new connection repeats it, and so does each hour.
 const STORED: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -286,8 +287,7 @@ impl RestartGuard {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while it is locked.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 }
 

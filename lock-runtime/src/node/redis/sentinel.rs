@@ -17,7 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use super::config::{Sentinels, ServerConfig};
 use super::connection::{
-    Address, Connection, Evidence, Lookup, NOT_REDIS, Patience, Running, Transport, explain,
+    Address, Connection, Evidence, NOT_REDIS, NameLookup, Patience, RunningDriver, Transport,
+    explain,
 };
 use crate::node::RefusalKind;
 use crate::node::connect_error::{ConnectError, DownCause};
@@ -53,7 +54,7 @@ impl<'a> Group<'a> {
             host,
             group,
             config,
-            lookup: Lookup::default(),
+            lookup: NameLookup::default(),
             connection: None,
         };
         Self {
@@ -138,8 +139,8 @@ struct Sentinel<'a> {
     host: &'a Address,
     group: &'a Sentinels,
     config: &'a ServerConfig,
-    lookup: Lookup,
-    connection: Option<(Connection, Arc<Evidence>, Running)>,
+    lookup: NameLookup,
+    connection: Option<(Connection, Arc<Evidence>, RunningDriver)>,
 }
 
 impl<'a> Sentinel<'a> {

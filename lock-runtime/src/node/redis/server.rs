@@ -1,7 +1,7 @@
 //! A server, and the connection to it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use redis::{Cmd, Pipeline, RedisConnectionInfo, RedisError, Value};
@@ -21,6 +21,7 @@ use crate::node::{
     Record, Refusal, RefusalKind, Request,
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
+use crate::util::mutex::Locked;
 
 /// See the [module](self). It exists once the handshake is over.
 pub(super) struct Server {
@@ -108,8 +109,7 @@ impl Server {
     }
 
     pub(super) fn login(&self) -> MutexGuard<'_, RedisConnectionInfo> {
-        // Nothing panics while it is locked.
-        self.login.lock().unwrap_or_else(PoisonError::into_inner)
+        self.login.locked()
     }
 
     /// Whether a request may be sent now. A release always may, because the lock was requested before it.

@@ -7,12 +7,13 @@
 //! A node can have several servers, because a Cluster has.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::node::connect_error::{ConnectError, DownCause};
+use crate::util::mutex::Locked;
 
 /// The servers of all nodes, by `run_id`.
 #[derive(Debug)]
@@ -39,8 +40,7 @@ impl ServerIds {
     }
 
     fn servers(&self) -> MutexGuard<'_, HashMap<Arc<str>, Entry>> {
-        // Nothing panics while it is locked.
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.servers.locked()
     }
 }
 

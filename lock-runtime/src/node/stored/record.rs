@@ -9,7 +9,7 @@ use crate::error::LastRun;
 use crate::node::{LockOwner, NodeError};
 
 /// A run may be early by this part of its period, because timers are not exact.
-pub(crate) const EARLY: u32 = 10;
+pub(crate) const EARLY_DIVISOR: u32 = 10;
 
 /// By how much a tick that is a time may be later than the clock of a node.
 pub(crate) const MOST_AHEAD: Duration = Duration::from_secs(10);
@@ -118,7 +118,7 @@ pub(crate) fn latest<'a>(
 impl From<&KeptRecord> for LastRun {
     fn from(kept: &KeptRecord) -> Self {
         let Record { every, .. } = *kept.record;
-        let counts_for = every.saturating_sub(every / EARLY);
+        let counts_for = every.saturating_sub(every / EARLY_DIVISOR);
         Self {
             age: kept.since_success(),
             owner: kept.record.owner.clone(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 use tokio::task::coop::consume_budget;
@@ -18,11 +18,12 @@ use crate::node::{NodeError, ReplyTo, Request};
 use crate::quorum::capacity::MOST_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, wait_until};
+use crate::util::mutex::Locked;
 
 type Release = Arc<Inbox<Started>>;
 
 /// The hash of the key, and a number that makes it unique.
-type Place = (u64, u64);
+type Position = (u64, u64);
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -45,7 +46,7 @@ struct Backlog {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    releases: BTreeMap<Place, Release>,
+    releases: BTreeMap<Position, Release>,
     weight: usize,
     number: u64,
 }
@@ -65,7 +66,7 @@ impl Backlogs {
         if has_room || !releasing.was_granted {
             return quorum.nodes[node].send(request, backlog.enter(node, release));
         }
-        let mut waiting = lock(&backlog.waiting);
+        let mut waiting = backlog.waiting.locked();
         if waiting.weight >= MOST_LOCKS {
             drop(waiting);
             let full = NodeError::not_asked("too many requests are waiting for answers");
@@ -116,9 +117,9 @@ impl Backlog {
     }
 
     /// Sends the first release between these places, and returns its place. Its timeout begins now.
-    fn send_first(&self, node: usize, from: Place, to: Place) -> Option<Place> {
-        let _moving = lock(&self.moving);
-        let mut waiting = lock(&self.waiting);
+    fn send_first(&self, node: usize, from: Position, to: Position) -> Option<Position> {
+        let _moving = self.moving.locked();
+        let mut waiting = self.waiting.locked();
         let place = *waiting.releases.range(from..=to).next()?.0;
         let release = waiting.releases.remove(&place)?;
         let Started { releasing, weight } = &release.collector;
@@ -141,7 +142,7 @@ impl Task {
     async fn run(mut self) {
         let Backlogs { nodes, window } = &self.quorum.backlogs;
         let backlog = &nodes[self.node];
-        let mut from = Place::default();
+        let mut from = Position::default();
         while !self.is_done {
             consume_budget().await;
             wait_until(&backlog.answered, || backlog.sent.load(SeqCst) < *window).await;
@@ -149,8 +150,8 @@ impl Task {
             from = sent.unwrap_or_default();
             if sent.is_none() {
                 // A caller may be moving the last release.
-                let _moving = lock(&backlog.moving);
-                let waiting = lock(&backlog.waiting);
+                let _moving = backlog.moving.locked();
+                let waiting = backlog.waiting.locked();
                 self.is_done = waiting.releases.is_empty();
                 backlog.has_task.store(!self.is_done, SeqCst);
             }
@@ -165,7 +166,7 @@ impl Drop for Task {
             return;
         }
         let backlog = &self.quorum.backlogs.nodes[self.node];
-        let mut waiting = lock(&backlog.waiting);
+        let mut waiting = backlog.waiting.locked();
         let unsent = mem::take(&mut *waiting);
         backlog.has_task.store(false, SeqCst);
         drop(waiting);
@@ -173,9 +174,4 @@ impl Drop for Task {
             drop(backlog.enter(self.node, release));
         }
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it is locked.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,10 +3,11 @@
 //! Most keys are never used again, so no release would remove them. That is why the table has a fixed size, and a lock
 //! replaces the one in its place.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::key::LockKey;
+use crate::util::mutex::Locked;
 
 /// Longer than most locks are held. The node that knows of the other processes may be gone.
 const LONGEST: Duration = Duration::from_secs(300);
@@ -16,9 +17,9 @@ const MOST: u16 = 4096;
 
 /// See the [module](self). The table exists from the first report on.
 #[derive(Debug, Default)]
-pub(crate) struct OtherProcesses(OnceLock<Box<[Place]>>);
+pub(crate) struct OtherProcesses(OnceLock<Box<[Entry]>>);
 
-type Place = Mutex<Option<Reported>>;
+type Entry = Mutex<Option<Reported>>;
 
 #[derive(Clone, Copy, Debug)]
 struct Reported {
@@ -33,7 +34,7 @@ impl OtherProcesses {
     pub(in crate::quorum) fn record(&self, key: &LockKey, node: usize, others_wait: bool) {
         if others_wait {
             self.0
-                .get_or_init(|| (0..MOST).map(|_| Place::default()).collect());
+                .get_or_init(|| (0..MOST).map(|_| Entry::default()).collect());
         }
         let Some((key, mut place)) = self.place(key) else {
             return;
@@ -57,7 +58,7 @@ impl OtherProcesses {
         let places = self.0.get()?;
         let key = key.digest();
         let place = &places[usize::try_from(key % u64::from(MOST)).ok()?];
-        Some((key, place.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some((key, place.locked()))
     }
 }
 

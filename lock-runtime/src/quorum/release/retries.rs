@@ -14,11 +14,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
 use super::Started;
-use super::backlog::lock;
 use crate::node::ReplyTo;
 use crate::quorum::capacity::MOST_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, window};
+use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
 
 /// How many records may be repeated at a time, if their locks are released.
@@ -100,7 +100,7 @@ impl Retries {
             return;
         }
         for &node in nodes {
-            let mut queue = lock(&self.nodes[node]);
+            let mut queue = self.nodes[node].locked();
             queue.retries.push_back(Arc::clone(&retry));
             let had_task = mem::replace(&mut queue.has_task, true);
             drop(queue);
@@ -117,7 +117,7 @@ impl Retries {
 
     /// At most so many locks are still on a node, because their releases were given up.
     pub(super) fn abandoned(&self, now: Instant) -> usize {
-        let abandoned = lock(&self.abandoned).filter(|(_, until)| now < *until);
+        let abandoned = self.abandoned.locked().filter(|(_, until)| now < *until);
         abandoned.map_or(0, |(count, _)| count)
     }
 
@@ -128,7 +128,7 @@ impl Retries {
 
     fn abandon(&self, now: Instant, expires: Instant) {
         if now < expires {
-            let mut abandoned = lock(&self.abandoned);
+            let mut abandoned = self.abandoned.locked();
             let before = abandoned.filter(|(_, until)| now < *until);
             let (count, until) = before.unwrap_or((0, now));
             *abandoned = Some((count.saturating_add(1), until.max(expires)));
@@ -165,13 +165,14 @@ impl Task {
         while !self.is_done {
             sleep(backoff.next()).await;
             let now = self.quorum.runtime.now();
-            lock(self.queue())
+            self.queue()
+                .locked()
                 .retries
                 .retain(|retry| now < retry.expires);
             while self.send_window().await {
                 backoff = Backoff::new(PAUSE.0, PAUSE.1);
             }
-            let mut queue = lock(&self.quorum.retries.nodes[self.node]);
+            let mut queue = self.quorum.retries.nodes[self.node].locked();
             self.is_done = queue.retries.is_empty();
             if self.is_done {
                 *queue = Queue::default();
@@ -185,7 +186,7 @@ impl Task {
         let mut room = window(self.quorum.node_timeout);
         let now = self.quorum.runtime.now();
         while room > 0 {
-            let Some(retry) = lock(self.queue()).retries.pop_front() else {
+            let Some(retry) = self.queue().locked().retries.pop_front() else {
                 break;
             };
             if now < retry.expires {
@@ -203,7 +204,7 @@ impl Task {
                 self.quorum.lifecycle.release_answered();
                 has_confirmed = true;
             } else {
-                lock(self.queue()).retries.push_back(retry);
+                self.queue().locked().retries.push_back(retry);
             }
         }
         has_confirmed
@@ -218,7 +219,7 @@ impl Task {
 impl Drop for Task {
     fn drop(&mut self) {
         if !self.is_done {
-            *lock(self.queue()) = Queue::default();
+            *self.queue().locked() = Queue::default();
         }
     }
 }

@@ -3,3 +3,29 @@
 pub(super) mod record;
 pub(super) mod reserved_memory;
 pub(super) mod result;
+
+use super::replies::Reply;
+use crate::node::{Answer, Kept, KeptRecord, KeptResult};
+
+use reserved_memory::Reservation;
+
+/// What the nodes had when they granted a lock.
+#[derive(Debug)]
+pub(crate) enum Found {
+    Nothing,
+    Job {
+        /// The fencing token of the last clearing.
+        cleared: u64,
+        last_run: Option<KeptRecord>,
+    },
+    /// The last result. It may be a clearing.
+    Result(Box<KeptResult>),
+    /// There is no result, so the function may run.
+    Room {
+        _reservation: Reservation,
+    },
+}
+
+fn records(replies: &[Reply]) -> impl Iterator<Item = &Kept> + Clone {
+    replies.iter().flatten().flatten().filter_map(Answer::kept)
+}

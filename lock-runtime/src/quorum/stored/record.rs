@@ -4,15 +4,27 @@
 //! timer may be a little early. The next period begins one `every` after this one began, not after its run. Otherwise
 //! the periods would get shorter if many processes have timers that ring at different moments. If the run was late by
 //! more than a tenth, the next period begins with that run.
+//!
+//! An operator can clear the last run. A node that is away keeps its record, so it is not enough to delete records. Instead, the clearing is a run of its
+//! own: it acquires the lock, and leaves an empty record. Its fencing token is larger than those of all earlier runs. So
+//! these do not count any more (see [`rules::done`](crate::quorum::rules::done)). A later caller that finds such a record clears
+//! it there too.
 
-mod clear;
-
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::jobs::timetable::Window;
-use crate::node::{Counts, EARLY, Job, Kept, KeptRecord, LockOwner, Order, Record};
-use crate::quorum::grant::Grant;
+use super::{Found, records};
+use crate::error::LockError;
+use crate::key::LockKey;
+use crate::node::{
+    Action, Answer, Counts, EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order,
+    Ownership, Record, Request, latest,
+};
+use crate::quorum::replies::{Count, Inbox, Reply};
+use crate::quorum::round::Round;
+use crate::quorum::rules::done::{Known, is_done, is_outdated, last_cleared};
 use crate::quorum::rules::fence::Block;
+use crate::quorum::{Grant, Quorum};
 use crate::util::wall_clock::span;
 
 /// See the [module](self).
@@ -22,6 +34,17 @@ pub(crate) enum Schedule {
     Tick(Tick),
     /// The due time is the tick.
     Cron(Window),
+}
+
+/// The time in which the run for one due time may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Window {
+    pub(crate) due: SystemTime,
+    /// The end of `catch_up`, or the next due time if that is earlier.
+    pub(crate) closes: SystemTime,
+    pub(crate) next: SystemTime,
+    /// The due time after the next one.
+    pub(crate) after_next: SystemTime,
 }
 
 /// A tick of a job: a time, or a whole number that is not negative. Each tick is larger than the ones before.
@@ -83,11 +106,18 @@ impl Schedule {
         Job {
             tick: self.tick().and_then(|tick| tick.number).unwrap_or(0),
             counts: match self {
-                Self::Every(every) => Counts::For(every.saturating_sub(every / EARLY)),
+                Self::Every(every) => Counts::For(every.saturating_sub(every / EARLY_DIVISOR)),
                 Self::Tick(_) | Self::Cron(_) => Counts::Always,
             },
             is_time: self.due().is_some(),
             life: self.life(),
+        }
+    }
+
+    pub(crate) fn period(self) -> Option<Duration> {
+        match self {
+            Self::Every(every) => Some(every),
+            Self::Tick(_) | Self::Cron(_) => None,
         }
     }
 
@@ -132,7 +162,7 @@ impl Schedule {
             return life;
         };
         let since_begin = last.since_begin();
-        let is_on_time = since_begin.abs_diff(every) <= every / EARLY;
+        let is_on_time = since_begin.abs_diff(every) <= every / EARLY_DIVISOR;
         if !is_on_time {
             return life;
         }
@@ -168,7 +198,52 @@ impl Schedule {
     }
 }
 
+/// The record that proves that the job is done.
+pub(in crate::quorum) fn done(job: Job, replies: &[Reply]) -> Option<KeptRecord> {
+    let is_done = is_done(&known(replies), job.counts == Counts::Always);
+    last_run(replies).1.filter(|_| is_done)
+}
+
+/// What the nodes had that have granted the lock.
+pub(in crate::quorum) fn found(replies: &[Reply]) -> Found {
+    let (cleared, last_run) = last_run(replies);
+    Found::Job { cleared, last_run }
+}
+
+/// What the nodes know of the job.
+fn known(replies: &[Reply]) -> impl Iterator<Item = Known> + Clone {
+    replies.iter().map(|reply| match reply {
+        None => Known::Pending,
+        Some(Ok(Answer::Granted { record, .. })) => Known::Granted {
+            cleared: record
+                .as_ref()
+                .and_then(Kept::run)
+                .map_or(0, |kept| kept.record.order.cleared),
+        },
+        Some(Ok(Answer::Done(Kept::Run(kept)))) => Known::Done {
+            cleared: kept.record.order.cleared,
+            token: kept.record.order.token,
+        },
+        Some(Ok(Answer::Held(_))) => Known::Held,
+        Some(_) => Known::Failed,
+    })
+}
+
+/// The fencing token of the last clearing, and the last run after it.
+fn last_run(replies: &[Reply]) -> (u64, Option<KeptRecord>) {
+    let (cleared, last) = latest(records(replies).filter_map(Kept::run));
+    (cleared, last.cloned())
+}
+
 impl Grant {
+    /// The last successful run of the job, when this was granted.
+    pub(crate) fn last_run(&self) -> Option<&KeptRecord> {
+        match &self.found {
+            Found::Job { last_run, .. } => last_run.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The run has succeeded. The release will leave its record.
     pub(crate) fn succeed(&mut self, schedule: Schedule) {
         let run = self
@@ -176,18 +251,19 @@ impl Grant {
             .runtime
             .now()
             .saturating_duration_since(self.sent);
-        let tokens = (self.cleared, self.last_token());
+        let cleared = match self.found {
+            Found::Job { cleared, .. } => cleared,
+            _ => 0,
+        };
+        let tokens = (cleared, self.last_token());
         let owner = self.owner.token.owner();
-        let record = schedule.record(self.last_run.as_ref(), run, tokens, owner);
+        let record = schedule.record(self.last_run(), run, tokens, owner);
         self.leave(Kept::Run(KeptRecord::new(record)));
     }
 
     /// An operator clears the last run. The release will leave an empty record.
-    pub(super) fn clear(&mut self) {
-        let replaced = self
-            .last_run
-            .as_ref()
-            .map_or(Duration::ZERO, |run| run.left);
+    fn clear(&mut self) {
+        let replaced = self.last_run().map_or(Duration::ZERO, |run| run.left);
         self.leave(Kept::Run(KeptRecord::new(Record::empty(
             self.last_token(),
             replaced,
@@ -197,5 +273,86 @@ impl Grant {
     /// Nodes store the last token of the block.
     fn last_token(&self) -> u64 {
         self.fence.map_or(0, Block::last)
+    }
+}
+
+impl Record {
+    /// What a clearing with this fencing token leaves. It outlives the records that it replaces, which a node that is away
+    /// may still have. `replaced`: how long they live.
+    fn empty(token: u64, replaced: Duration) -> Self {
+        let life = TICK_LIFE.saturating_add(replaced);
+        Self {
+            order: Order::of_clearing(token),
+            after_begin: life,
+            after_success: life,
+            every: Duration::ZERO,
+            owner: LockOwner(Box::default()),
+        }
+    }
+}
+
+impl Quorum {
+    /// Clears the last run on a majority of the nodes, or returns an error. The job must not be running.
+    pub(crate) async fn clear_record(
+        self: &Arc<Self>,
+        key: &LockKey,
+        max_ttl: Duration,
+    ) -> Result<(), LockError> {
+        let job = Job {
+            tick: 0,
+            counts: Counts::Never,
+            is_time: false,
+            life: Duration::ZERO,
+        };
+        let mut grant = self
+            .acquire_to_clear(key, max_ttl, Lookup::Job(job))
+            .await?;
+        grant.clear();
+        let cleared = grant.release().confirmed().await;
+        cleared.map_err(|unconfirmed| {
+            let reason =
+                "too few lock nodes have confirmed that the last run is cleared; try again";
+            LockError::no_quorum(key, reason, unconfirmed.votes)
+        })
+    }
+}
+
+impl Round {
+    /// Clears records that were cleared while their node was away, and asks these nodes again. Returns whether there
+    /// were any.
+    pub(crate) async fn clear_outdated(&self) -> bool {
+        if !matches!(self.wanted.lookup, Some(Lookup::Job(_))) {
+            return false;
+        }
+        let (last, outdated) = self.read(|replies| {
+            let last = last_cleared(known(replies));
+            let outdated = known(replies).map(|node| is_outdated(node, last));
+            (last, outdated.collect::<Vec<_>>())
+        });
+        if !outdated.contains(&true) {
+            return false;
+        }
+        let quorum = &self.grant.quorum;
+        // This token owns no lock, so no lock is released.
+        let Ok(token) = quorum.tokens.fresh(None) else {
+            return false;
+        };
+        let owner = Ownership::new(Arc::clone(&self.grant.owner.key), token);
+        let action = Action::Release {
+            keep: None,
+            was_held: false,
+            is_retry: true,
+            record: Some(Kept::Run(KeptRecord::new(Record::empty(
+                last,
+                Duration::ZERO,
+            )))),
+        };
+        let request = Request::new(&owner, action, quorum.deadline());
+        let needs_all: Count = |_| false;
+        let inbox = Inbox::new(quorum.nodes.len(), needs_all);
+        inbox.send(&quorum.nodes, &request, |node, _| outdated[node]);
+        inbox.all().await;
+        self.ask(|node| outdated[node]);
+        true
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps stored results from filling the nodes. A node refuses a new key unless it has room for the results of all
 //! functions of this process that are running.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use crate::util::mutex::Locked;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The default of [`max_result_size`](crate::LockManagerBuilder::max_result_size).
@@ -13,7 +14,7 @@ const TRUSTED: (usize, Duration) = (16 * 1024, Duration::from_millis(5));
 
 /// Estimates the bytes that the nodes will have to store.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct ReservedMemory {
     pub(crate) max_result_size: usize,
     running: Reservation,
     recent: Mutex<Recent>,
@@ -21,7 +22,7 @@ pub(crate) struct Room {
 
 /// Exists from the request for a lock until its result is stored.
 #[derive(Clone, Debug, Default)]
-pub(in crate::quorum) struct Reservation(Arc<()>);
+pub(crate) struct Reservation(Arc<()>);
 
 #[derive(Debug, Default)]
 struct Recent {
@@ -30,7 +31,7 @@ struct Recent {
     had_room: Option<Instant>,
 }
 
-impl Default for Room {
+impl Default for ReservedMemory {
     fn default() -> Self {
         Self {
             max_result_size: MAX_RESULT_SIZE,
@@ -40,7 +41,7 @@ impl Default for Room {
     }
 }
 
-impl Room {
+impl ReservedMemory {
     /// Also returns the bytes for which the nodes need room, if they have to look.
     pub(in crate::quorum) fn reserve(&self, now: Instant) -> (Reservation, Option<usize>) {
         let recent = self.recent();
@@ -63,7 +64,6 @@ impl Room {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        // Nothing panics while it is locked.
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.locked()
     }
 }

@@ -9,15 +9,23 @@
 //!
 //! A clearing is a value like a result. The next caller that finds it runs its function.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::reserved_memory::Reservation;
+use super::{Found, records};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
+use crate::node::{
+    Answer, Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit, TOKEN_LIMIT,
+};
+use crate::quorum::fencing::ROUNDS;
+use crate::quorum::replies::{Reply, count, stored_tokens};
+use crate::quorum::round::Round;
+use crate::quorum::rules::fence::{Settled, settle};
+use crate::quorum::rules::votes::{Decision, majority};
 use crate::quorum::{Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed, Wanted};
 use crate::util::time::Backoff;
 
@@ -59,51 +67,135 @@ impl Quorum {
         wanted: &Wanted,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        let (reservation, room) = self.room.reserve(self.runtime.now());
+        let (reservation, room) = self.reserved_memory.reserve(self.runtime.now());
         let wanted = Wanted {
             lookup: Some(Lookup::Result(Recall::First { room })),
             ..wanted.clone()
         };
         let mut grant = self.ask(&wanted, strategy).await?.settle().await?;
         if room.is_some() {
-            self.room.found(grant.sent);
+            self.reserved_memory.found(grant.sent);
         }
-        grant.reservation = Some(reservation);
+        grant.found = Found::Room {
+            _reservation: reservation,
+        };
         Ok(grant)
     }
+}
 
-    /// Clears the result on a majority of the nodes, or returns an error. Its function must not be running.
-    pub(crate) async fn clear_result(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-    ) -> Result<(), LockError> {
-        let grant = self
-            .acquire_to_clear(key, max_ttl, Lookup::Result(Recall::Clear))
-            .await?;
-        // Without a result here, a node that is away may still have one that was never confirmed.
-        let life = grant
-            .result
-            .as_ref()
-            .map_or(self.fences.ttl, |result| result.left.saturating_add(MARGIN));
-        let content = Content {
-            kind: Kind::Cleared,
-            request: None,
-            payload: Box::default(),
-        };
-        grant
-            .write(Arc::new(content), life)
-            .confirmed()
-            .await
-            .map(drop)
+/// The result that a majority has under one token.
+pub(in crate::quorum) fn chosen(recall: Recall, replies: &[Reply]) -> Option<KeptResult> {
+    let results = records(replies).filter_map(Kept::result);
+    let is_chosen = |result: &&KeptResult| {
+        let same = results.clone().filter(|other| other.token == result.token);
+        same.count() >= majority(replies.len())
+    };
+    let chosen = KeptResult::latest(results.clone().filter(is_chosen))?;
+    (!chosen.was_cleared() && recall != Recall::Clear).then(|| KeptResult {
+        is_chosen: true,
+        ..chosen.clone()
+    })
+}
+
+impl Round {
+    /// The nodes have neither granted the lock, nor do they agree on a result. The caller needs their locks to settle it.
+    pub(in crate::quorum) async fn ask_to_settle(&self, decision: Decision) -> Decision {
+        if decision == Decision::NoQuorum
+            && self.read(|replies| replies.contains(&Some(Ok(Answer::Full))))
+        {
+            // A missing answer may have a result. Then the full nodes grant the lock to settle it.
+            self.replies.all().await;
+        }
+        if !self.read(may_settle) {
+            return decision;
+        }
+        self.request(Some(Lookup::Result(Recall::Over)), |_, reply| {
+            matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full)))
+        });
+        self.count().await
     }
+
+    /// Makes sure that a majority has stored the fencing token, and finds the last result.
+    ///
+    /// A node has to do both in one step, because the result of an earlier holder could arrive in between. So a larger token
+    /// is proposed with a new request for the lock.
+    pub(in crate::quorum) async fn prepare(&mut self, recall: Recall) -> Result<(), NotAcquired> {
+        let quorum = Arc::clone(&self.grant.quorum);
+        let again = if recall == Recall::Clear {
+            recall
+        } else {
+            Recall::Over
+        };
+        let mut found: Option<KeptResult> = None;
+        for _ in 0..ROUNDS {
+            let Some(proposal) = self.grant.fence else {
+                break;
+            };
+            let stored = self.read(|replies| {
+                found = last_result(found.as_ref(), replies, recall);
+                stored_tokens(replies)
+            });
+            let smallest = found.as_ref().map_or(0, |result| result.token + 1);
+            let token = match settle(proposal, &stored, quorum.majority()) {
+                Settled::Accepted if smallest <= proposal.token() => {
+                    self.grant.found =
+                        found.map_or(Found::Nothing, |found| Found::Result(Box::new(found)));
+                    return Ok(());
+                }
+                Settled::Accepted => smallest,
+                Settled::Raise(token) => token.max(smallest),
+            };
+            if token >= TOKEN_LIMIT {
+                break;
+            }
+            self.grant.fence = Some(proposal.moved_to(token));
+            quorum.fences.learn(proposal.moved_to(token));
+            self.begin_again(Lookup::Result(again));
+            let decision = self.count().await;
+            if decision != Decision::Granted {
+                return Err(self.not_acquired(decision));
+            }
+        }
+        Err(self.grant.unfenced().into())
+    }
+}
+
+/// Whether some nodes have a result, and a majority would grant the lock to a caller that settles it.
+fn may_settle(replies: &[Reply]) -> bool {
+    let has_result = count(replies, |answer| {
+        matches!(answer, Ok(Answer::Done(Kept::Result(_))))
+    }) > 0;
+    let would_grant = |answer: &_| {
+        matches!(
+            answer,
+            Ok(Answer::Done(_) | Answer::Granted { .. } | Answer::Full)
+        )
+    };
+    has_result && count(replies, would_grant) >= majority(replies.len())
+}
+
+/// The result with the largest token, of these answers and an earlier round. It may be a clearing.
+///
+/// For [`Recall::Clear`], it has the longest life of all results, because the clearing has to outlive each of them.
+fn last_result(
+    earlier: Option<&KeptResult>,
+    replies: &[Reply],
+    recall: Recall,
+) -> Option<KeptResult> {
+    let results = records(replies).filter_map(Kept::result).chain(earlier);
+    let mut last = KeptResult::latest(results.clone())?.clone();
+    if recall == Recall::Clear {
+        last.left = results.map(|result| result.left).max()?;
+    }
+    Some(last)
 }
 
 impl Grant {
     /// Returns the lock if the nodes had no result.
     async fn settle(mut self) -> Result<Self, NotAcquired> {
-        let Some(found) = self.result.take().filter(|found| !found.was_cleared()) else {
-            return Ok(self);
+        let found = match mem::replace(&mut self.found, Found::Nothing) {
+            Found::Result(found) if !found.was_cleared() => found,
+            _ => return Ok(self),
         };
         let since = self
             .quorum
@@ -134,7 +226,7 @@ impl Grant {
     /// ended. Otherwise the nodes keep no lock, because it could block the next holder.
     pub(crate) fn store(mut self, content: Arc<Content>, life: Duration, is_held: bool) -> Storing {
         let quorum = Arc::clone(&self.quorum);
-        quorum.room.stored(content.payload.len());
+        quorum.reserved_memory.stored(content.payload.len());
         quorum.lifecycle.grants.enter();
         self.keeps_lock = is_held;
         Storing {
@@ -146,7 +238,7 @@ impl Grant {
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
                 ..Wanted::new(&self.key, self.ttl)
             },
-            _reservation: self.reservation.take(),
+            _reservation: mem::replace(&mut self.found, Found::Nothing),
             first: self.write(content, life),
         }
     }
@@ -181,7 +273,7 @@ pub(crate) struct Storing {
     quorum: Arc<Quorum>,
     wanted: Wanted,
     first: Written,
-    _reservation: Option<Reservation>,
+    _reservation: Found,
 }
 
 impl Storing {
@@ -250,3 +342,34 @@ impl Drop for Storing {
         self.quorum.lifecycle.grants.leave();
     }
 }
+
+impl Quorum {
+    /// Clears the result on a majority of the nodes, or returns an error. Its function must not be running.
+    pub(crate) async fn clear_result(
+        self: &Arc<Self>,
+        key: &LockKey,
+        max_ttl: Duration,
+    ) -> Result<(), LockError> {
+        let grant = self
+            .acquire_to_clear(key, max_ttl, Lookup::Result(Recall::Clear))
+            .await?;
+        // Without a result here, a node that is away may still have one that was never confirmed.
+        let life = match &grant.found {
+            Found::Result(result) => result.left.saturating_add(MARGIN),
+            _ => self.fences.ttl,
+        };
+        let content = Content {
+            kind: Kind::Cleared,
+            request: None,
+            payload: Box::default(),
+        };
+        grant
+            .write(Arc::new(content), life)
+            .confirmed()
+            .await
+            .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests;

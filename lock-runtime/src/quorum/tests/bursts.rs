@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::acquire::ManagerInner;
+use crate::manager::ManagerInner;
 use crate::quorum::capacity::MOST_LOCKS;
 use crate::{Lease, LockError, LockManager};
 

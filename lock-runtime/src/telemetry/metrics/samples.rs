@@ -1,12 +1,13 @@
 //! A histogram that the thread of a manager fills. Many values share one [report].
 
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use metrics::{Key, with_recorder};
 
 use super::{METADATA, observe};
 use crate::telemetry::report;
+use crate::util::mutex::Locked;
 
 /// How many values share a report. Further ones get their own, so they count for the limit of reports.
 const MOST: usize = 1 << 13;
@@ -42,8 +43,7 @@ impl Samples {
     }
 
     fn values(&self) -> MutexGuard<'_, Vec<f64>> {
-        // Nothing panics while it is locked.
-        self.values.lock().unwrap_or_else(PoisonError::into_inner)
+        self.values.locked()
     }
 }
 

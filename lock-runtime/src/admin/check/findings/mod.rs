@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::finding::{Finding, FindingKind as Kind, Severity};
 use crate::node::VotingState;
-use crate::node::redis::admin::facts::{Facts, Found, Missing, Server};
+use crate::node::redis::admin::facts::{Diagnosis, Facts, Found, Missing};
 
 /// Everything that a check knows.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Deployment {
 #[derive(Clone, Debug)]
 pub(super) struct DiagnosedNode {
     pub(super) node: Arc<str>,
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<Diagnosis>,
 }
 
 impl DiagnosedNode {
@@ -74,7 +74,7 @@ impl DiagnosedNode {
     }
 
     fn all_servers(&self, if_embedded: bool, matches: impl Fn(&Facts) -> bool) -> bool {
-        let matches = |server: &Server| match &server.found {
+        let matches = |server: &Diagnosis| match &server.found {
             Found::Embedded => if_embedded,
             Found::Facts(facts) => matches(facts),
             Found::Down(_) => false,

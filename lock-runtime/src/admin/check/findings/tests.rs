@@ -39,7 +39,7 @@ fn deployment(found: impl IntoIterator<Item = Found>) -> Deployment {
     let node = |(number, found)| {
         let node: Arc<str> = format!("node-{number}:6379").into();
         let name = Arc::clone(&node);
-        let servers = vec![Server { name, found }];
+        let servers = vec![Diagnosis { name, found }];
         DiagnosedNode { node, servers }
     };
     let nodes: Vec<_> = (1..).zip(found).map(node).collect();

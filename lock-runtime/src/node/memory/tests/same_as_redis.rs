@@ -10,6 +10,7 @@ use redis::RedisConnectionInfo;
 use tokio::runtime::{Builder, Runtime};
 
 use super::*;
+use crate::node::redis::keys;
 use crate::node::redis::{Address, Place, RedisNode, tests::node};
 use crate::node::{Content, Counts, Fence, KeptRecord, KeptResult, Kind, Order, Record};
 
@@ -34,7 +35,7 @@ fn hours() -> impl Strategy<Value = Duration> {
 }
 
 fn fence() -> impl Strategy<Value = Fence> {
-    (1..6_u64, hours()).prop_map(|(token, ttl)| Fence::of(KEY, token, ttl))
+    (1..6_u64, hours()).prop_map(|(token, ttl)| Fence { token, ttl })
 }
 
 fn job() -> impl Strategy<Value = Job> {
@@ -220,7 +221,7 @@ fn both_answer_and_store_the_same() {
             let own = state
                 .fences
                 .by_key
-                .get(&fence)
+                .get(KEY)
                 .map(|(_, end)| *end - Instant::now());
             prop_assert_eq!(own.map(rounded), life.map(rounded));
         }
@@ -251,7 +252,10 @@ fn the_script_and_the_client_read_the_same_records() {
         };
         let action = Action::Acquire {
             ttl: HOUR,
-            fence: Some(Fence::of(KEY, 1, HOUR)),
+            fence: Some(Fence {
+                token: 1,
+                ttl: HOUR,
+            }),
             lookup: Some(Lookup::Job(job)),
         };
         let (answer, state) = runtime.block_on(step(redis.clone(), &owner(KEY), Some(action)));

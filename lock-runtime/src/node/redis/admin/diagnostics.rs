@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use redis::{FromRedisValue, Value};
 
 use super::facts::{Facts, Missing, Security};
-use crate::node::redis::commands::{ACQUIRE_JOB, ACQUIRE_RESULT, NOTHING};
+use crate::node::redis::commands::NOTHING;
 use crate::node::redis::config::{Place, ServerConfig};
 use crate::node::redis::connection::{Address, NOT_REDIS};
 use crate::node::redis::info::read_info;
@@ -73,19 +73,19 @@ pub(in crate::node::redis) async fn diagnose(
     })
 }
 
+/// The hashes of `acquire_job.lua` and `acquire_result.lua` in all releases, whose processes may share a server.
+const JOB_SCRIPTS: [&str; 4] = [
+    "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
+    "7d8f86b7a4afa98e10a505053eda47d44d57f739",
+    "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
+    "49373366c216b922132219c9207916baf59a816b",
+];
+
 /// Whether jobs or `remember` have used this server since it started. Then it knows their script. Without its
 /// other keys and its arguments, the script fails and changes nothing. Some services refuse a script without a key.
 async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
-    /// The scripts for jobs in 8cbbeeb and for results in ae43821, whose processes may share the server.
-    const RELEASED: [&str; 2] = [
-        "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
-        "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
-    ];
     let mut questions = redis::pipe();
-    for script in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()]
-        .into_iter()
-        .chain(RELEASED)
-    {
+    for script in JOB_SCRIPTS {
         questions.cmd("EVALSHA").arg(script).arg(1).arg(lock);
     }
     let answers = server.send_each(&questions).await?;
@@ -230,6 +230,17 @@ fn key_rule(prefix: &str, key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_hashes_of_the_scripts_for_jobs_and_results_are_listed() {
+        use crate::node::redis::commands::{ACQUIRE_JOB, ACQUIRE_RESULT};
+        for hash in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()] {
+            assert!(
+                JOB_SCRIPTS.contains(&hash),
+                "a script has changed: add {hash}, and keep the old hash"
+            );
+        }
+    }
 
     #[test]
     fn the_probed_key_is_in_a_slot_of_the_server() {

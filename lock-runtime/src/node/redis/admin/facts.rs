@@ -8,7 +8,7 @@ use crate::node::connect_error::ConnectError;
 
 /// A server of a node. Most nodes have one.
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
+pub(crate) struct Diagnosis {
     pub(crate) name: Arc<str>,
     pub(crate) found: Found,
 }

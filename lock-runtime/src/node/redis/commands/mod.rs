@@ -122,7 +122,9 @@ fn single(request: &Request, form: Form) -> Packed {
     let call = |script: &Script, ttl: Option<Duration>, fence: Option<&Fence>| {
         let mut command = script.call(with_text);
         command.arg(1 + u64::from(fence.is_some()));
-        command.arg(key).arg(fence.map(|fence| &*fence.key));
+        command
+            .arg(key)
+            .arg(fence.map(|_| keys::fence(key)).as_deref());
         command.arg(token).arg(ttl.map(whole_millis));
         if let Some(fence) = fence {
             command.arg(fence.token).arg(whole_millis(fence.ttl));
@@ -177,7 +179,11 @@ fn acquire_unless_done(
         Lookup::Result(_) => (&ACQUIRE_RESULT, keys::result(key)),
     };
     let mut command = script.call(with_text);
-    command.arg(3).arg(key).arg(&*fence.key).arg(&*record);
+    command
+        .arg(3)
+        .arg(key)
+        .arg(&*keys::fence(key))
+        .arg(&*record);
     command.arg(token).arg(whole_millis(ttl));
     command.arg(fence.token).arg(whole_millis(fence.ttl));
     match lookup {

@@ -59,7 +59,7 @@ impl Drivers {
         &self,
         mut driver: Driver,
         evidence: Arc<Evidence>,
-    ) -> Running {
+    ) -> RunningDriver {
         let (stop, stopped) = oneshot::channel();
         let (ended, reason) = oneshot::channel();
         let work = async move {
@@ -79,7 +79,7 @@ impl Drivers {
         let _ = self
             .0
             .send(Added::Connection(Box::pin(unconstrained(work))));
-        Running { stop, reason }
+        RunningDriver { stop, reason }
     }
 
     /// The tasks begin in the order of the calls.
@@ -90,12 +90,12 @@ impl Drivers {
 }
 
 /// A connection that is open. Dropping this closes it.
-pub(in crate::node::redis) struct Running {
+pub(in crate::node::redis) struct RunningDriver {
     stop: oneshot::Sender<()>,
     reason: oneshot::Receiver<&'static str>,
 }
 
-impl Running {
+impl RunningDriver {
     /// Waits until the connection is closed, and returns why.
     pub(in crate::node::redis) async fn ended(&mut self) -> &'static str {
         (&mut self.reason).await.unwrap_or("connection closed")

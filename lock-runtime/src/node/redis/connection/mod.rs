@@ -20,7 +20,7 @@ use std::io::{self, Write};
 use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
@@ -31,12 +31,13 @@ use tokio::time::Instant;
 
 use super::commands::encoder::Packed;
 use crate::node::{Action, NodeError, ReplyTo, Request};
+use crate::util::mutex::Locked;
 
 pub(crate) use address::Address;
 pub(crate) use drivers::Drivers;
-pub(super) use drivers::Running;
+pub(super) use drivers::RunningDriver;
 pub(super) use messages::{NOT_REDIS, explain, text, visible, without_password};
-pub(super) use transport::{Evidence, Lookup, Transport};
+pub(super) use transport::{Evidence, NameLookup, Transport};
 
 /// The work of a connection. It returns why the connection was closed.
 pub(super) type Driver = Pin<Box<dyn Future<Output = &'static str> + Send>>;
@@ -46,14 +47,14 @@ const TOO_LONG: &str = "an answer of more than 1 MiB; another program may use th
 
 /// How much may wait on a connection.
 #[derive(Clone, Copy)]
-struct Room {
+struct Limits {
     /// The commands that are not answered yet.
     commands: usize,
     /// The bytes that are queued. At most as many again are being written.
     bytes: usize,
 }
 
-impl Room {
+impl Limits {
     const ALL: Self = Self {
         commands: 1 << 15,
         bytes: 32 << 20,
@@ -179,7 +180,11 @@ impl Connection {
         command: Option<&Packed>,
     ) {
         let is_release = matches!(request.request.action, Action::Release { .. });
-        let room = if is_release { Room::ALL } else { Room::HALF };
+        let room = if is_release {
+            Limits::ALL
+        } else {
+            Limits::HALF
+        };
         let mut outbox = self.0.outbox();
         let before = self.0.unanswered(&outbox);
         let owed = request.request.large_answer();
@@ -242,7 +247,7 @@ impl Connection {
     ) -> impl Future<Output = RedisResult<Vec<Value>>> + Send + use<> {
         let (sender, answers) = oneshot::channel();
         let mut outbox = self.0.outbox();
-        if let Some(error) = outbox.refuses(Room::ALL, self.0.unanswered(&outbox)) {
+        if let Some(error) = outbox.refuses(Limits::ALL, self.0.unanswered(&outbox)) {
             drop(outbox);
             let _ = sender.send(Err(error));
         } else {
@@ -297,8 +302,7 @@ impl Caller {
 
 impl Shared {
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        // Nothing panics while it is locked.
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.locked()
     }
 
     fn unanswered(&self, outbox: &Outbox) -> usize {
@@ -308,7 +312,7 @@ impl Shared {
 
 impl Outbox {
     /// Why no more commands are accepted.
-    fn refuses(&self, room: Room, unanswered: usize) -> Option<RedisError> {
+    fn refuses(&self, room: Limits, unanswered: usize) -> Option<RedisError> {
         let is_full = unanswered >= room.commands || self.bytes.len() >= room.bytes;
         let full = || io::Error::other(TOO_MANY).into();
         self.closed.clone().or_else(|| is_full.then(full))

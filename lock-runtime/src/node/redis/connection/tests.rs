@@ -136,7 +136,7 @@ async fn callers_get_an_error_if_the_connection_is_closed() {
 #[tokio::test]
 async fn the_number_of_waiting_commands_is_limited() {
     let (connection, _server) = connected();
-    for _ in 0..Room::ALL.commands {
+    for _ in 0..Limits::ALL.commands {
         drop(connection.send(&ask("RELEASE")));
     }
     let refused = connection.send(&ask("MORE")).await.expect_err("no room");
@@ -224,7 +224,7 @@ async fn cancelled_callers_do_not_change_the_answers_of_others() {
 #[tokio::test]
 async fn the_bytes_of_waiting_commands_are_limited() {
     let (connection, _server) = connected();
-    let large = ask(&"x".repeat(Room::ALL.bytes / 8));
+    let large = ask(&"x".repeat(Limits::ALL.bytes / 8));
     for _ in 0..8 {
         drop(connection.send(&large));
     }

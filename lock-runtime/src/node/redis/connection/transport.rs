@@ -61,7 +61,7 @@ enum Socket {
 }
 
 impl Socket {
-    async fn connect(address: &Address, lookup: &mut Lookup) -> Result<Self, ConnectError> {
+    async fn connect(address: &Address, lookup: &mut NameLookup) -> Result<Self, ConnectError> {
         let socket = match address {
             Address::Tcp(host, port) => {
                 let addresses = lookup.addresses(host, *port).await?;
@@ -90,12 +90,12 @@ impl Socket {
 /// Finds the addresses of a host. A lookup can hang, and nothing can end it. So if a caller gives up, the next one
 /// waits for the same lookup.
 #[derive(Debug, Default)]
-pub(in crate::node::redis) struct Lookup {
+pub(in crate::node::redis) struct NameLookup {
     running: Option<(String, JoinHandle<io::Result<Vec<IpAddr>>>)>,
     pub(in crate::node::redis) dialer: Dialer,
 }
 
-impl Lookup {
+impl NameLookup {
     async fn addresses(&mut self, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
         let find = async |host: String| {
             let found = lookup_host((host, 0)).await?;
@@ -138,7 +138,7 @@ impl Transport {
     pub(in crate::node::redis) async fn connect(
         address: &Address,
         tls: Option<&Arc<Connector>>,
-        lookup: &mut Lookup,
+        lookup: &mut NameLookup,
         limit: Duration,
     ) -> Result<Self, ConnectError> {
         let Ok(connected) = timeout(limit, Socket::connect(address, lookup)).await else {
@@ -283,7 +283,7 @@ mod tests {
 
     #[tokio::test]
     async fn host_names_and_addresses_are_resolved() {
-        let mut lookup = Lookup::default();
+        let mut lookup = NameLookup::default();
         for (host, address) in [("127.0.0.1", "127.0.0.1:7"), ("::1", "[::1]:7")] {
             let found = lookup.addresses(host, 7).await.expect("an address");
             assert_eq!(found, [address.parse().expect("an address")]);
@@ -297,7 +297,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lookup_that_hangs_is_not_started_again() {
-        let mut lookup = Lookup::default();
+        let mut lookup = NameLookup::default();
         let started = Arc::new(AtomicUsize::new(0));
         let (answer, answered) = watch::channel(false);
         let find = || {
@@ -323,7 +323,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_lookup_that_panicked_is_started_again() {
-        let mut lookup = Lookup::default();
+        let mut lookup = NameLookup::default();
         let panics = lookup.join("a", async |_: String| panic!("on purpose"));
         panics.await.expect_err("nothing was found");
         let found = lookup

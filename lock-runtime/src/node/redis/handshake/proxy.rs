@@ -9,13 +9,13 @@ use tokio::time::timeout;
 
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::redis::config::ServerConfig;
-use crate::node::redis::connection::{Address, Connection, Lookup, Transport};
+use crate::node::redis::connection::{Address, Connection, NameLookup, Transport};
 
 /// Returns an error if a new connection answers `PING`, and is then closed at `HELLO`.
 pub(super) async fn recognize(
     config: &ServerConfig,
     address: &Address,
-    lookup: &mut Lookup,
+    lookup: &mut NameLookup,
 ) -> Option<ConnectError> {
     let limit = config.connect_timeout();
     // This connection must not change which address the next attempt uses.

@@ -1,7 +1,7 @@
 //! Opens TLS connections with the current certificates.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -18,6 +18,7 @@ use super::files::{Certificates, system_roots};
 use super::messages::handshake_failed;
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::telemetry::report;
+use crate::util::mutex::Locked;
 
 /// Boxed, because it is large.
 pub(crate) type Stream = Box<TlsStream<TcpStream>>;
@@ -162,8 +163,7 @@ impl Connector {
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        // Nothing panics while it is locked.
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.locked()
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
             let (starts, resumed) = (Arc::clone(&starts), Arc::clone(&resumed));
             move || {
                 starts.fetch_add(1, Ordering::SeqCst);
-                let resumed = resumed.lock().unwrap_or_else(PoisonError::into_inner);
+                let resumed = resumed.locked();
                 // This also ends when the sender is dropped.
                 let _ = resumed.recv();
             }

@@ -8,6 +8,7 @@ use tokio::time::advance;
 
 use super::*;
 use crate::node::{Content, Kind, MemoryNode, Node, ReplyTo};
+use crate::quorum::rules::votes::Decision;
 use crate::quorum::{Fences, Strategy};
 use crate::runtime::Runtime;
 

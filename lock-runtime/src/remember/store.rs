@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use crate::lease::LeaseInner;
 use crate::local_queue::QueuePermit;
 use crate::node::{Content, Kept, Kind};
-use crate::options::LockOptions;
 use crate::quorum::Grant;
-use crate::telemetry::{CALL_LINES, CallMetrics, ResultOutcome, report};
+use crate::telemetry::{CALL_LINES, ResultOutcome, report};
 
 /// The result of a function that has succeeded.
 #[derive(Debug)]
-pub(crate) struct FreshResult {
-    pub(crate) content: Arc<Content>,
-    pub(crate) life: Duration,
+pub(super) struct FreshResult {
+    pub(super) content: Arc<Content>,
+    pub(super) life: Duration,
     /// Gets the chosen result if that is another one. Otherwise, it is dropped when the caller may return.
-    pub(crate) caller: oneshot::Sender<Arc<Content>>,
+    pub(super) caller: oneshot::Sender<Arc<Content>>,
 }
 
 impl FreshResult {
@@ -25,12 +25,12 @@ impl FreshResult {
     /// behind the permit wait for the result, so none of them runs the function while the nodes are in doubt.
     pub(super) fn store(
         self,
+        lease: &LeaseInner,
         permit: Option<QueuePermit>,
         grant: Grant,
         is_held: bool,
-        options: &LockOptions,
-        metrics: CallMetrics,
     ) {
+        let (options, metrics) = (&lease.options, lease.metrics.clone());
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);
         let storing = grant.store(Arc::clone(&self.content), self.life, is_held);

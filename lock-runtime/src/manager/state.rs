@@ -1,0 +1,37 @@
+//! The state that all clones of a manager share.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::acquire::Acquirer;
+use crate::key::LockKey;
+use crate::quorum::Quorum;
+use crate::telemetry::Meters;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(crate) struct ManagerInner {
+    pub(crate) quorum: Arc<Quorum>,
+    pub(crate) acquirer: Acquirer,
+    pub(crate) max_ttl: Duration,
+    pub(crate) meters: Meters,
+    /// The job that has last used each key, to find two jobs with one key.
+    pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
+    /// The function with `remember` that has last used a key or a template (`true`), by its hash.
+    pub(super) remembering: Mutex<HashMap<(bool, u64), &'static str>>,
+}
+
+impl ManagerInner {
+    pub(crate) fn new(quorum: Quorum, max_ttl: Duration) -> Self {
+        let quorum = Arc::new(quorum);
+        Self {
+            acquirer: Acquirer::new(&quorum, max_ttl),
+            quorum,
+            max_ttl,
+            meters: Meters::new(),
+            jobs: Mutex::default(),
+            remembering: Mutex::default(),
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Locks a mutex without a result to unwrap.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub(crate) trait Locked<T> {
+    /// Ignores poisoning, because this crate runs no code that can panic while it holds a mutex.
+    fn locked(&self) -> MutexGuard<'_, T>;
+}
+
+impl<T> Locked<T> for Mutex<T> {
+    fn locked(&self) -> MutexGuard<'_, T> {
+        self.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
