@@ -96,7 +96,7 @@ impl Lead {
                     manager
                         .acquirer
                         .pause(manager.acquirer.until_free(&key))
-                        .await?
+                        .await?;
                 }
                 LockError::Lost { .. }
                 | LockError::NoQuorum { .. }

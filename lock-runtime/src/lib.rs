@@ -56,6 +56,8 @@
 //! | `remember` | `remember` and `request`: a retry gets the stored result of the first call |
 //! | `tls` | `rediss://` URLs, and the type `Tls` |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 #[cfg(feature = "macros")]
 #[doc = include_str!("attribute.md")]
 pub use lock_macros::distributed_lock;

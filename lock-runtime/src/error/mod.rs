@@ -26,6 +26,23 @@ const SKIPPED: &str = " (`repeat` skips this job)";
 ///
 /// The function did not run, with one exception: with [`Lost`](Self::Lost), it was stopped while it was running. `key`
 /// is the key without the prefix. If several keys were requested, it is the one that failed.
+///
+/// ```
+/// # use std::time::Duration;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use lock_runtime::{LockError, LockManager};
+/// # let locks = LockManager::in_memory();
+/// let order = || locks.lock("order:1").ttl(Duration::from_secs(8));
+/// let _held = order().acquire().await?;
+/// let status = match order().acquire().await {
+///     Ok(_) => 200,
+///     Err(LockError::Busy { .. }) => 429,
+///     Err(error) if error.is_outage() => 503,
+///     Err(_) => 500,
+/// };
+/// assert_eq!(status, 429);
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum LockError {

@@ -27,6 +27,16 @@ pub(crate) use renewer::Renewers;
 ///
 /// Dropping the lease releases the lock. This never blocks, and works outside of a runtime too. To see if the release
 /// worked, call [`release`](Self::release).
+///
+/// ```
+/// # use std::time::Duration;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let locks = lock_runtime::LockManager::in_memory();
+/// let lease = locks.lock("order:1").ttl(Duration::from_secs(8)).fenced(true).acquire().await?;
+/// assert!(!lease.is_lost() && lease.fence() > 0);
+/// lease.release().await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "dropping a lease releases the lock"]
 pub struct Lease(Arc<LeaseInner>);
 

@@ -51,6 +51,14 @@ pub(crate) fn scoped() -> Option<LockManager> {
 /// # Errors
 ///
 /// [`AlreadyInstalled`] if a manager is installed, or if a guarded function has already created one from `LOCK_NODES`.
+///
+/// ```
+/// use lock_runtime::{LockManager, install};
+///
+/// install(LockManager::in_memory())?; // in production: LockManager::from_env()?
+/// assert!(install(LockManager::in_memory()).is_err());
+/// # Ok::<(), lock_runtime::AlreadyInstalled>(())
+/// ```
 pub fn install(manager: LockManager) -> Result<(), AlreadyInstalled> {
     INSTALLED.set(manager).map_err(|_| AlreadyInstalled)
 }

@@ -37,6 +37,16 @@ use shutdown::shut_down;
 /// lease are dropped, and all releases are done.
 ///
 /// A manager works in any runtime, and in several at once. [`in_memory`](Self::in_memory) is the exception.
+///
+/// ```
+/// # use std::time::Duration;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let locks = lock_runtime::LockManager::in_memory(); // in production: LockManager::from_env()?
+/// let order = locks.lock("order:1").ttl(Duration::from_secs(8));
+/// assert_eq!(order.run(|_| async { "shipped" }).await?, "shipped");
+/// assert_eq!(locks.shutdown(Duration::from_secs(25)).await.left, 0);
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct LockManager {
     pub(crate) inner: Arc<ManagerInner>,
@@ -132,6 +142,14 @@ impl LockManager {
     /// Whether more than half of the nodes would vote now. Use it in a readiness probe.
     ///
     /// It changes nothing, and takes at most a few `node_timeout`s. Dropping the future is safe.
+    ///
+    /// ```
+    /// # use lock_runtime::LockManager;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// assert!(LockManager::in_memory().ready().await);
+    /// assert!(!LockManager::unavailable().ready().await);
+    /// # }
+    /// ```
     pub async fn ready(&self) -> bool {
         let quorum = Arc::clone(&self.inner.quorum);
         let is_ready = async move { quorum.is_ready().await };

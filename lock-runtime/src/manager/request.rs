@@ -20,6 +20,16 @@ use crate::telemetry::{self, CALL_LINES, CallMetrics, OUTAGE_LINES};
 ///
 /// After `cron`, [`every`](Self::every) or [`tick`](Self::tick), it is a `LockRequest<Once>`. Such a job can only be
 /// [`run`](Self::run), because a successful run leaves a record.
+///
+/// ```
+/// # use std::time::Duration;
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let locks = lock_runtime::LockManager::in_memory();
+/// let request = locks.lock("order:1").ttl(Duration::from_secs(8)).wait(Duration::from_secs(2));
+/// let key = request.name("ship").run(|lease| async move { lease.key().to_owned() }).await?;
+/// assert_eq!(key, "order:1");
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is acquired or run"]
 pub struct LockRequest<R = Always> {

@@ -25,16 +25,22 @@ use codec::{Codec, Storable, Written, fingerprint};
 use store::FreshResult;
 
 /// A [`LockRequest`] whose result is stored. `C` is what happens if the caller is dropped: [`Finish`] or [`Stop`].
+///
+/// Needs the feature `remember`.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Remember<C = Finish>(PhantomData<C>);
 
 /// The closure of a [`Remember`] request is dropped with its caller.
+///
+/// Needs the feature `remember`.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Stop;
 
 /// The value of a call with [`remember`](LockRequest::remember).
+///
+/// Needs the feature `remember`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Remembered<T> {
@@ -65,6 +71,8 @@ impl<T> Remembered<T> {
 impl LockRequest {
     /// Stores an `Ok` value as JSON for this time. A later call with this key returns it, and its closure does not run.
     /// Errors are not stored. The closure runs as with [`finish_on_cancel`](Self::finish_on_cancel).
+    ///
+    /// Needs the feature `remember`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -258,7 +266,7 @@ impl Guard {
         self.held()
             .inner()
             .release_with(Box::new(|lease, permit, grant, is_held| {
-                result.store(lease, permit, grant, is_held)
+                result.store(lease, permit, grant, is_held);
             }));
         self.lease = None;
         if let Some(reason) = reason

@@ -15,6 +15,8 @@ use crate::options::Calendar;
 
 /// A cron expression and its time zone. Parse one at the start of your service if it comes from settings.
 ///
+/// Needs the feature `cron`.
+///
 /// It has five fields: minute, hour, day, month and weekday. With six fields, the second is first. `@hourly`, `@daily`,
 /// `@weekly`, `@monthly` and `@yearly` work too. Monday is 1, and Sunday is 0 or 7. `CRON_TZ=Asia/Tokyo` before the fields
 /// sets the zone.
@@ -33,6 +35,8 @@ pub struct Cron {
 }
 
 /// Why a cron expression or a time zone is invalid.
+///
+/// Needs the feature `cron`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CronError(String);
@@ -129,6 +133,8 @@ impl fmt::Debug for Cron {
 }
 
 /// A value for `cron`: a [`Cron`], or its text.
+///
+/// Needs the feature `cron`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is no cron schedule",
     note = "use text, as in `cron = \"0 3 * * *\"`, or a `lock_runtime::Cron`"

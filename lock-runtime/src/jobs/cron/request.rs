@@ -14,6 +14,8 @@ impl LockRequest {
     /// Runs the job successfully once for each due time of a [`Cron`](crate::Cron), over all processes.
     /// [`repeat`](crate::LockManager::repeat) calls it at the right times.
     ///
+    /// Needs the feature `cron`.
+    ///
     /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the last due time has succeeded, and
     /// [`NotDue`](crate::LockError::NotDue) if its [`catch_up`](LockRequest::catch_up) is over. With an invalid expression or
     /// zone, it returns [`InvalidCall`](crate::LockError::InvalidCall).
@@ -29,6 +31,8 @@ impl LockRequest {
 
 impl LockRequest<Once> {
     /// The time zone of [`cron`](LockRequest::cron), such as `Europe/Berlin`. Default: UTC, or the zone of the `Cron`.
+    ///
+    /// Needs the feature `cron`.
     pub fn zone(self, zone: &str) -> Self {
         self.change("zone", |timetable| {
             Ok(Timetable {
@@ -40,6 +44,8 @@ impl LockRequest<Once> {
 
     /// How long after its due time a run of [`cron`](LockRequest::cron) may still begin. It is at least a second, and
     /// always ends at the next due time. Default: one hour.
+    ///
+    /// Needs the feature `cron`.
     pub fn catch_up(self, catch_up: Duration) -> Self {
         self.change("catch_up", |timetable| {
             if catch_up < Duration::from_secs(1) {
