@@ -46,6 +46,13 @@ impl Outcome {
         std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
+    /// The table of the answers over time.
+    fn timeline(&self) -> String {
+        let report = self.file("report.md");
+        let table = report.split("## ").find(|it| it.starts_with("Over time"));
+        table.expect("the report has this section").to_owned()
+    }
+
     /// All responses were correct, nothing was sold twice, and the stock and the sales add up.
     ///
     /// A killed process may have reduced the stock without recording the sale. `max_missing` limits these pieces.
@@ -65,9 +72,17 @@ impl Outcome {
             .filter(|line| line.contains(" 9921 409 "))
             .count();
         assert!(sold_out > 0, "{output}");
+        let timeline = self.timeline();
+        let cells = timeline
+            .lines()
+            .skip(4)
+            .flat_map(|row| row.split('|').skip(4).take(5));
+        let answers: i64 = cells
+            .map(|it| it.trim().parse::<i64>().expect("a count"))
+            .sum();
+        assert_eq!(answers, self.number("requests"), "{timeline}");
         for (name, expected) in [
             ("report.md", "## Violations\n\nNone."),
-            ("report.svg", "200 sold</title>"),
             ("k6.txt", "200 or 429"),
         ] {
             let text = self.file(name);
@@ -112,11 +127,7 @@ mod heavy {
             "nodes 3 to 5 cut off",
         ] {
             outcome.assert_contains(&format!("\n| {fault} |"));
-            let picture = outcome.file("report.svg");
-            assert!(
-                picture.contains(&format!(">{fault}, ")),
-                "{fault}: {picture}"
-            );
+            assert!(outcome.timeline().contains(fault), "{}", outcome.output());
         }
         outcome.assert_contains("\nBack to normal ");
     }

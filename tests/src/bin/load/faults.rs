@@ -1,7 +1,6 @@
 //! The faults of the nodes and of a service during the load.
 
 use crate::environment::{Environment, NODES};
-use crate::settings::{MAX_TTL, TTL};
 use lock_tests::{Disk, Mode};
 use std::time::Duration;
 
@@ -49,23 +48,6 @@ pub(crate) fn plan(ramp: Duration, hold: Duration) -> Vec<Fault> {
         to: at(to),
     };
     PLAN.map(fault).into()
-}
-
-impl Fault {
-    /// An effect that lasts longer than the fault, and when it ends.
-    pub(crate) fn lasting_effect(&self) -> Option<(String, Duration)> {
-        match self.kind {
-            FaultKind::NodeKilled(_) => Some((
-                format!("then no vote for {} s", MAX_TTL.as_secs()),
-                self.to + MAX_TTL,
-            )),
-            FaultKind::ServiceKilled(_) => Some((
-                format!("its locks last {} s", TTL.as_secs()),
-                self.from + TTL,
-            )),
-            _ => None,
-        }
-    }
 }
 
 impl FaultKind {

@@ -18,7 +18,6 @@
 //!
 //! With `--without-locks`, each service has its own locks. Then the run has to fail.
 
-mod chart;
 mod comparison;
 mod environment;
 mod faults;
@@ -27,7 +26,7 @@ mod report;
 mod settings;
 mod timeline;
 
-use report::{CHART, REPORT, Report};
+use report::{REPORT, Report};
 use settings::Settings;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -118,7 +117,7 @@ async fn load(settings: &Settings) -> ExitCode {
     report.save();
     print!("{report}");
     let to = settings.output.display();
-    println!("\n{to}/{REPORT}, {to}/{CHART}");
+    println!("\n{to}/{REPORT}");
     println!(
         "requests={} sold={} stock={} duplicates={}",
         run.orders.len(),

@@ -11,7 +11,13 @@ use std::fs::{read_to_string, write};
 use std::time::Duration;
 
 pub(crate) const REPORT: &str = "report.md";
-pub(crate) const CHART: &str = "report.svg";
+
+/// The largest number of rows in the table over time.
+const ROWS: u32 = 30;
+
+const INTERVAL_HEADING: &str = "\
+| what | from | to | 200 | 409 | 429 | 503 | no answer | half within | 95 of 100 |
+|---|---|---|---|---|---|---|---|---|---|";
 
 /// A group of answers: its name, and whether an answer belongs to it.
 type AnswerGroup = (&'static str, fn(Answer) -> bool);
@@ -27,16 +33,11 @@ pub(crate) struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Writes the report, the chart and the summary of k6 to the output directory.
+    /// Writes the report and the summary of k6 to the output directory.
     pub(crate) fn save(&self) {
         let Self { settings, run, .. } = self;
-        let chart = crate::chart::draw(settings, &run.orders, &run.faults);
         let summary = run.summary.join("\n") + "\n";
-        for (name, text) in [
-            (REPORT, self.to_string()),
-            (CHART, chart),
-            ("k6.txt", summary),
-        ] {
+        for (name, text) in [(REPORT, self.to_string()), ("k6.txt", summary)] {
             let path = settings.output.join(name);
             write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
@@ -125,10 +126,7 @@ impl Report<'_> {
         if faults.is_empty() {
             return Ok(());
         }
-        writeln!(
-            f,
-            "## Faults\n\n| what | from | to | 200 | 409 | 429 | 503 | no answer | half within | 95 of 100 |\n|---|---|---|---|---|---|---|---|---|---|"
-        )?;
+        writeln!(f, "## Faults\n\n{INTERVAL_HEADING}")?;
         let first = faults
             .iter()
             .map(|fault| fault.from)
@@ -152,26 +150,26 @@ impl Report<'_> {
             )
             .chain([("nothing any more".to_owned(), last, full)]);
         for (what, from, to) in intervals {
-            let answers = Interval::of(orders, from, to);
-            let Interval {
-                sold,
-                sold_out,
-                busy,
-                outage,
-                failed,
-                ..
-            } = &answers;
-            writeln!(
-                f,
-                "| {what} | {} | {} | {sold} | {sold_out} | {busy} | {outage} | {failed} | {} | {} |",
-                seconds(from),
-                seconds(to),
-                took(&answers, 500),
-                took(&answers, 950),
-            )?;
+            write_interval(f, &what, orders, from, to)?;
         }
         writeln!(f)?;
         self.write_recovery(f, faults)
+    }
+
+    /// Divides the run into rows of whole seconds. Each row names the faults of its time.
+    fn write_timeline(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Run { orders, faults, .. } = self.run;
+        let end = orders.last().map_or(Duration::ZERO, Order::end);
+        let step = Duration::from_secs((end / ROWS).as_secs() + 1);
+        writeln!(f, "## Over time\n\n{INTERVAL_HEADING}")?;
+        let starts = (0..ROWS).map(|row| step * row);
+        for from in starts.take_while(|from| *from <= end) {
+            let to = from + step;
+            let active = faults.iter().filter(|it| it.from < to && from < it.to);
+            let names: Vec<_> = active.map(|fault| fault.kind.name()).collect();
+            write_interval(f, &names.join(", "), orders, from, to)?;
+        }
+        writeln!(f)
     }
 
     fn write_recovery(&self, f: &mut fmt::Formatter<'_>, faults: &[Fault]) -> fmt::Result {
@@ -235,10 +233,11 @@ impl Display for Report<'_> {
         } else {
             "Load"
         };
-        writeln!(f, "# {kind}\n\n![answers and latency over time]({CHART})\n")?;
+        writeln!(f, "# {kind}\n")?;
         self.write_setup(f)?;
         self.write_answers(f)?;
         self.write_faults(f)?;
+        self.write_timeline(f)?;
         self.write_database(f)?;
         writeln!(f, "## Violations\n")?;
         if self.violations.is_empty() {
@@ -259,6 +258,33 @@ pub(crate) fn load_average() -> String {
     let averages = read_to_string("/proc/loadavg").unwrap_or_default();
     let three: Vec<_> = averages.split(' ').take(3).collect();
     three.join(", ")
+}
+
+/// Writes a row below [`INTERVAL_HEADING`].
+fn write_interval(
+    f: &mut fmt::Formatter<'_>,
+    what: &str,
+    orders: &[Order],
+    from: Duration,
+    to: Duration,
+) -> fmt::Result {
+    let answers = Interval::of(orders, from, to);
+    let Interval {
+        sold,
+        sold_out,
+        busy,
+        outage,
+        failed,
+        ..
+    } = &answers;
+    writeln!(
+        f,
+        "| {what} | {} | {} | {sold} | {sold_out} | {busy} | {outage} | {failed} | {} | {} |",
+        seconds(from),
+        seconds(to),
+        took(&answers, 500),
+        took(&answers, 950),
+    )
 }
 
 fn took(interval: &Interval, permille: usize) -> String {

@@ -13,9 +13,6 @@ pub(crate) const PIECES: u32 = 1_000_000;
 /// The TTL of the example's locks. The locks of a killed process last this long.
 pub(crate) const TTL: Duration = Duration::from_secs(5);
 
-/// The `max_ttl` of the example, which is the default. The vote of a restarted node does not count for this time.
-pub(crate) const MAX_TTL: Duration = Duration::from_secs(60);
-
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) vus: u32,
