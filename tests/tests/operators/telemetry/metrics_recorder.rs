@@ -1,7 +1,8 @@
 //! A recorder for the crate `metrics` that stores all metrics of this process.
 
 use metrics::{
-    Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
+    Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
+    SharedString, Unit,
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ static DESCRIPTIONS: Mutex<BTreeMap<String, Description>> = Mutex::new(BTreeMap:
 #[derive(Clone)]
 enum Value {
     Counter(Arc<AtomicU64>),
-    Gauge(Arc<AtomicU64>),
+    Gauge(Arc<Samples>),
     Histogram(Arc<Samples>),
 }
 
@@ -32,6 +33,23 @@ pub(crate) struct Samples(Mutex<Vec<f64>>);
 
 impl HistogramFn for Samples {
     fn record(&self, value: f64) {
+        lock(&self.0).push(value);
+    }
+}
+
+/// A gauge keeps each value that it had, so that a test cannot miss a short one.
+impl GaugeFn for Samples {
+    fn increment(&self, value: f64) {
+        let mut values = lock(&self.0);
+        let last = values.last().copied().unwrap_or_default();
+        values.push(last + value);
+    }
+
+    fn decrement(&self, value: f64) {
+        self.increment(-value);
+    }
+
+    fn set(&self, value: f64) {
         lock(&self.0).push(value);
     }
 }
@@ -123,15 +141,16 @@ pub(crate) fn counter(metric: &str, labels: &[(&str, &str)]) -> Option<u64> {
 
 pub(crate) fn gauge(metric: &str, labels: &[(&str, &str)]) -> Option<f64> {
     match find(metric, labels)? {
-        Value::Gauge(bits) => Some(f64::from_bits(bits.load(Ordering::SeqCst))),
+        Value::Gauge(values) => Some(lock(&values.0).last().copied().unwrap_or_default()),
         _ => panic!("{metric} is not a gauge"),
     }
 }
 
+/// All values of a histogram or a gauge, the oldest first.
 pub(crate) fn samples(metric: &str, labels: &[(&str, &str)]) -> Vec<f64> {
     match find(metric, labels) {
-        Some(Value::Histogram(samples)) => lock(&samples.0).clone(),
-        Some(_) => panic!("{metric} is not a histogram"),
+        Some(Value::Histogram(samples) | Value::Gauge(samples)) => lock(&samples.0).clone(),
+        Some(Value::Counter(_)) => panic!("{metric} is a counter"),
         None => Vec::new(),
     }
 }

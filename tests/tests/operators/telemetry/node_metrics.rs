@@ -116,15 +116,26 @@ async fn a_silent_node_is_not_up_and_causes_timeouts() {
 
 /// For example, a service may build a new manager before it drops the old one.
 #[tokio::test]
-async fn a_node_stays_up_while_another_manager_uses_it() {
+async fn a_manager_corrects_the_gauges_that_a_dropped_one_has_cleared() {
     metrics_recorder::install();
     let fleet = Fleet::start(1);
     let (first, second) = (fleet.ready_manager().await, fleet.ready_manager().await);
     let node = fleet.servers()[0].name();
-    wait_for_up_and_votes(&node, 1.0, 1.0).await;
+    let votes = || samples("lock_node_votes", &[("lock_node", &node)]);
+    // A new manager writes 0 too. That must be over before the drop.
+    let started = votes().len();
+    let settled = eventually(DEADLINE, "both managers report the vote", || {
+        let values = votes();
+        values[started..]
+            .ends_with(&[1.0, 1.0])
+            .then_some(values.len())
+    })
+    .await;
     drop(first);
-    // Both managers update their gauges once per second. On a very busy machine, the test may miss a wrong update.
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    eventually(DEADLINE, "the dropped manager clears the gauges", || {
+        votes()[settled..].contains(&0.0)
+    })
+    .await;
     wait_for_up_and_votes(&node, 1.0, 1.0).await;
     drop(second);
     wait_for_up_and_votes(&node, 0.0, 0.0).await;
