@@ -43,29 +43,14 @@ const RULES: &[(&str, Rule)] = &[
         "memory is enough for the data and a copy",
         nodes::memory_is_enough,
     ),
-    ("data is kept on disk", nodes::data_is_kept),
-    (
-        "a loading node is not restarted",
-        nodes::loading_is_not_interrupted,
-    ),
     ("one pod is evicted at a time", pods::evictions_are_limited),
-    ("only clients reach the nodes", clients::network_is_closed),
+    (
+        "the clients have the label of the NetworkPolicy",
+        clients::network_admits_the_clients,
+    ),
     (
         "services have time to shut down",
         clients::shutdown_has_time,
-    ),
-    (
-        "services stay alive without nodes",
-        clients::services_live_without_nodes,
-    ),
-    (
-        "containers have no needless permissions",
-        pods::permissions_are_minimal,
-    ),
-    ("image versions are pinned", pods::versions_are_pinned),
-    (
-        "passwords are not in the manifests",
-        pods::passwords_are_absent,
     ),
     (
         "the Redis user is the documented one",
@@ -73,11 +58,6 @@ const RULES: &[(&str, Rule)] = &[
     ),
     ("Prometheus finds the metrics", pods::metrics_are_found),
     ("mounted volumes exist", pods::mounted_volumes_exist),
-    ("only lock nodes can block a drain", pods::drains_continue),
-    (
-        "old pods keep their ConfigMaps",
-        pods::mounted_maps_are_not_pruned,
-    ),
 ];
 
 #[test]

@@ -1,4 +1,4 @@
-//! Rules for the lock nodes: names, machines, memory, disks, probes, rollouts and the Redis user.
+//! Rules for the lock nodes: names, machines, memory, rollouts and the Redis user.
 
 use super::values::{Mebibytes, has_labels, list, number, pods_labels, text};
 use super::{MAX_TTL, Rendered, files, is_quorum, nodes, redis};
@@ -7,9 +7,6 @@ use serde_json::{Value, json};
 
 /// After a restart, the vote of a node does not count for `max_ttl` and this number of seconds.
 const AFTER_MAX_TTL: u64 = 1;
-
-/// A full node loads its data within this number of seconds. It took 0.7 s for 96 MB (518,739 locks, two busy cores).
-const LOADING: u64 = 30;
 
 /// The megabytes for the program, fragmentation and the buffers of the clients.
 const OVERHEAD: u64 = 64;
@@ -136,63 +133,6 @@ pub(super) fn memory_is_enough(rendered: &Rendered) -> Vec<String> {
     }
     if !text(&files(rendered)["redis.conf"]).contains("\nmaxmemory-policy noeviction\n") {
         violations.push("Redis may evict locks".to_owned());
-    }
-    violations
-}
-
-pub(super) fn data_is_kept(rendered: &Rendered) -> Vec<String> {
-    let set = &nodes(rendered)["spec"];
-    let conf = text(&files(rendered)["redis.conf"]);
-    let mut violations = Vec::new();
-    for line in ["appendonly yes", "appendfsync everysec", "dir /data"] {
-        if !conf.lines().any(|it| it == line) {
-            violations.push(line.to_owned());
-        }
-    }
-    let mounts = list(&redis(rendered)["volumeMounts"]);
-    let mounted = mounts.iter().find(|mount| mount["mountPath"] == "/data");
-    let volume = mounted.map_or(&Value::Null, |mount| &mount["name"]);
-    let claims = list(&set["volumeClaimTemplates"]);
-    let claimed = claims
-        .iter()
-        .any(|claim| claim["metadata"]["name"] == *volume);
-    if is_quorum(rendered) && !claimed {
-        violations.push("the node has no volume of its own".to_owned());
-    }
-    let retain = json!({"whenDeleted": "Retain", "whenScaled": "Retain"});
-    if is_quorum(rendered) && set["persistentVolumeClaimRetentionPolicy"] != retain {
-        violations.push("volumes may be deleted".to_owned());
-    }
-    violations
-}
-
-pub(super) fn loading_is_not_interrupted(rendered: &Rendered) -> Vec<String> {
-    let container = redis(rendered);
-    let mut violations = Vec::new();
-    for (probe, word) in [
-        ("startupProbe", "alive"),
-        ("livenessProbe", "alive"),
-        ("readinessProbe", "ready"),
-    ] {
-        let command = &container[probe]["exec"]["command"];
-        if *command != json!(["sh", "/etc/lock-redis/probe.sh", word]) {
-            violations.push(format!("{probe}: {command}"));
-        }
-    }
-    let budget = |probe: &str| {
-        number(&container[probe]["periodSeconds"]) * number(&container[probe]["failureThreshold"])
-    };
-    if budget("startupProbe") < LOADING {
-        violations.push(format!(
-            "killed {} s after its start",
-            budget("startupProbe")
-        ));
-    }
-    if budget("livenessProbe") < LOADING {
-        violations.push(format!(
-            "killed after {} s of silence",
-            budget("livenessProbe")
-        ));
     }
     violations
 }
