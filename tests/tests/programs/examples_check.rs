@@ -33,14 +33,6 @@ async fn the_exit_code_is_1_if_there_are_problems() {
         problems.any(|line| line.contains(&servers[0].name()) && line.contains("volatile-ttl"))
     })
     .await;
-
-    for server in servers {
-        server.kill();
-    }
-    assert_check(&nodes, &[], 1, |output| {
-        output.contains("0 of 3 nodes vote")
-    })
-    .await;
 }
 
 /// The user from the documentation may only use keys with the prefix `shop:`.

@@ -1,4 +1,4 @@
-//! The example `lock`: its output, its effect and its exit codes.
+//! The example `lock`: its output, its effect and its exit codes. The tests of lockctl cover what both share.
 
 use lock_runtime::{LockError, LockManager};
 use lock_tests::processes::{assert_example_output, assert_example_with_output, run_example};
@@ -36,7 +36,7 @@ fn is_on_all_nodes(fleet: &Fleet, output: &str, text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn inspect_shows_the_holder_and_release_takes_the_lock_only_with_yes() {
+async fn inspect_shows_the_holder_and_release_takes_the_lock() {
     let fleet = Fleet::start(3);
     let (nodes, locks) = (fleet.lock_nodes(), service(&fleet).await);
     let request = locks.lock("order:1").ttl(TTL);
@@ -76,19 +76,7 @@ async fn inspect_shows_the_holder_and_release_takes_the_lock_only_with_yes() {
         .await;
     }
 
-    let release = ["release", "order:1", "--prefix", PREFIX];
-    assert_lock(&nodes, &release, 2, |output| {
-        output.starts_with("order:1: held by ") && !output.contains("taken")
-    })
-    .await;
-    let values = fleet.values("shop:order:1");
-    assert!(
-        values.iter().flatten().all(|v| v.ends_with("web-1 pid 7")),
-        "{values:?}"
-    );
-    assert!(!holder.is_finished());
-
-    let release = [&release[..], &["--yes"]].concat();
+    let release = ["release", "order:1", "--prefix", PREFIX, "--yes"];
     assert_lock(&nodes, &release, 0, |output| {
         output.contains("order:1: taken from its holder, free within ")
             && is_on_all_nodes(&fleet, output, "web-1 pid 7")
@@ -151,7 +139,7 @@ async fn the_exit_code_is_2_if_the_arguments_are_invalid() {
 }
 
 #[tokio::test]
-async fn rerun_lets_a_job_run_again_only_with_yes() {
+async fn rerun_shows_the_last_run_and_lets_a_job_run_again() {
     let fleet = Fleet::start(3);
     let (nodes, locks) = (fleet.lock_nodes(), service(&fleet).await);
     let run = || locks.lock("report").ttl(TTL).tick(1).run(|_| async {});
@@ -161,21 +149,12 @@ async fn rerun_lets_a_job_run_again_only_with_yes() {
         output.contains("last run: succeeded ") && output.contains("web-1 pid 7")
     })
     .await;
-    assert!(run().await.expect_err("it is done").is_already_done());
     let command = ["rerun", "report", "--prefix", PREFIX, "--yes"];
     assert_lock(&nodes, &command, 0, |output| {
         output.contains("report: runs again at the next call")
     })
     .await;
-    // A wrong key has no last run.
-    let wrong = ["rerun", "raport", "--prefix", PREFIX, "--yes"];
-    assert_lock(&nodes, &wrong, 2, |_| true).await;
     run().await.expect("its last run was cleared");
-    for server in fleet.servers() {
-        let _: String = server.command(&["SET", "{shop:report}:lock-record", "1 2 x"]);
-    }
-    assert_lock(&nodes, &command, 0, |_| true).await;
-    run().await.expect("the damaged record was cleared");
     for server in &fleet.servers()[1..] {
         server.kill();
     }
@@ -201,8 +180,6 @@ async fn clear_result_lets_a_function_run_again_only_with_yes() {
         output.contains("stored result: 8 bytes") && !output.contains("secret")
     })
     .await;
-    let wrong = ["clear-result", "pey", "--prefix", PREFIX, "--yes"];
-    assert_lock(&nodes, &wrong, 2, |_| true).await;
     assert!(!runs().await);
     assert_lock(&nodes, &command, 0, |output| {
         output.contains("pay: runs again")

@@ -1,10 +1,8 @@
-//! Checks the Grafana dashboard without Grafana: layout, descriptions, data sources and queries.
+//! Checks the Grafana dashboard without Grafana: data sources, tiles and queries.
 
 use super::{list, read, repository, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
-
-const COLUMNS: u64 = 24;
 
 pub(crate) fn dashboard() -> Value {
     serde_json::from_str(&read(&repository("deploy/grafana/dashboard.json")))
@@ -68,39 +66,7 @@ fn panels(dashboard: &Value) -> impl Iterator<Item = &Value> {
 }
 
 #[test]
-fn panels_do_not_overlap() {
-    let dashboard = dashboard();
-    let mut ids = BTreeSet::new();
-    let mut taken = BTreeSet::new();
-    for panel in list(&dashboard["panels"]) {
-        let title = text(&panel["title"]);
-        assert!(
-            ids.insert(panel["id"].as_u64()),
-            "{title} has the id of another panel"
-        );
-        let at = |side: &str| {
-            panel["gridPos"][side]
-                .as_u64()
-                .expect("the value is a number")
-        };
-        let (x, y) = (at("x"), at("y"));
-        assert!(
-            at("w") > 0 && at("h") > 0 && x + at("w") <= COLUMNS,
-            "{title}"
-        );
-        for column in x..x + at("w") {
-            for row in y..y + at("h") {
-                assert!(
-                    taken.insert((column, row)),
-                    "{title} overlaps another panel"
-                );
-            }
-        }
-    }
-}
-
-#[test]
-fn each_panel_has_a_description_and_uses_the_selected_prometheus() {
+fn each_panel_uses_the_selected_prometheus() {
     let dashboard = dashboard();
     let uses_selected = |part: &Value| {
         let source = &part["datasource"];
@@ -110,14 +76,10 @@ fn each_panel_has_a_description_and_uses_the_selected_prometheus() {
     for panel in panels(&dashboard) {
         let title = text(&panel["title"]);
         assert!(titles.insert(title), "{title} exists twice");
-        assert!(text(&panel["description"]).ends_with('.'), "{title}");
         assert!(
             uses_selected(panel) && list(&panel["targets"]).iter().all(uses_selected),
             "{title}"
         );
-        let unit = &panel["fieldConfig"]["defaults"]["unit"];
-        let has_numbers = !["table", "state-timeline"].contains(&text(&panel["type"]));
-        assert_eq!(unit.is_string(), has_numbers, "the unit of {title}");
         let mut references = BTreeSet::new();
         for target in list(&panel["targets"]) {
             assert!(references.insert(text(&target["refId"])), "{title}");

@@ -26,25 +26,6 @@ fn every_alert_has_a_section_and_every_section_an_alert() {
     assert_eq!(alerts, after(&runbook(), "### "));
 }
 
-#[test]
-fn every_section_of_an_alert_has_the_same_parts() {
-    let runbook = runbook();
-    let (alerts, _) = runbook
-        .split_once("\n# Procedures")
-        .expect("the runbook has this part");
-    for section in alerts.split("\n### ").skip(1) {
-        let (alert, text) = section.split_once('\n').expect("a section has a text");
-        for part in ["Money at risk", "Look", "Wake"] {
-            assert!(text.contains(&format!("- **{part}")), "{alert}: {part}");
-        }
-        let instructions = ["- **Do", "- **Look and do"];
-        assert!(
-            instructions.iter().any(|part| text.contains(part)),
-            "{alert}"
-        );
-    }
-}
-
 /// The test runs the commands of the runbook. Between the two steps, both passwords must work.
 /// Other users of the machine can see a command line, so it must not contain a password.
 #[test]

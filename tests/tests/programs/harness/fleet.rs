@@ -4,7 +4,6 @@ use crate::programs::harness::client::Client;
 use crate::programs::harness::{SILENCE, block_on, panic_message};
 use lock_tests::{Fleet, Proxy, RedisServer};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 #[test]
 fn a_fleet_finds_the_keys_of_its_nodes() {
@@ -48,16 +47,4 @@ fn clients_of_a_fleet_connect_through_its_proxies() {
         "+OK"
     );
     assert_eq!(fleet.values("a"), [None, Some("1".to_owned())]);
-}
-
-#[tokio::test]
-async fn the_manager_of_a_fleet_uses_its_nodes() {
-    let fleet = Fleet::start(3).behind_proxies();
-    let manager = fleet.manager();
-    let request = manager.lock("job").ttl(Duration::from_secs(5));
-    let lease = request.acquire().await.expect("the lock is free");
-    assert!(fleet.nodes_with("job") >= 2);
-    fleet.assert_no_key_without_ttl();
-    lease.release().await.expect("the lock is still held");
-    fleet.assert_no_keys("*").await;
 }

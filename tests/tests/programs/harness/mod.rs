@@ -2,12 +2,11 @@
 
 mod client;
 mod fleet;
-mod postgres;
-mod processes;
+mod permissions;
+mod ports;
 mod proxy;
 mod recorder;
 mod replicas;
-mod server;
 mod waiting;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,18 +28,6 @@ fn panic_message<T>(function: impl FnOnce() -> T) -> String {
         panic!("the function did not panic");
     };
     *payload.downcast::<String>().expect("the message is text")
-}
-
-/// Starts a child that does not find its server program. Its message must contain the path, and how to install the
-/// program.
-#[track_caller]
-fn assert_explains_installation(mut child: Command, path: &str, package: &str, variable: &str) {
-    let output = child.output().expect("the child starts");
-    let message = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success());
-    for part in [path, "scripts/test", package, variable] {
-        assert!(message.contains(part), "{part:?} is not in: {message}");
-    }
 }
 
 fn block_on<F: Future>(future: F) -> F::Output {
