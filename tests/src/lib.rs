@@ -48,10 +48,10 @@ pub use wall_clock::WallClock;
 mod pages {
     #[doc = include_str!("../../README.md")]
     struct Readme;
+    #[doc = include_str!("../../docs/cron.md")]
+    struct Cron;
     #[doc = include_str!("../../docs/deployment.md")]
     struct Deployment;
-    #[doc = include_str!("../../docs/errors.md")]
-    struct Errors;
     #[doc = include_str!("../../docs/recipes.md")]
     struct Recipes;
     #[doc = include_str!("../../docs/redis.md")]

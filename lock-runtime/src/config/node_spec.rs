@@ -41,7 +41,7 @@ use crate::node::redis::{Address, Place};
 /// | `server_name=…` | the name in the certificates of the servers, if it is not their host |
 /// | `password_file=/file` | see [`password_file`](Self::password_file) |
 ///
-/// In a password, write `/ ? # & @ %` as `%2F %3F %23 %26 %40 %25`. In a list of nodes, write `,` as `%2C`.
+/// In a password, write `/ ? # % ,` as `%2F %3F %23 %25 %2C`. In the value of an option, also write `& @` as `%26 %40`.
 #[derive(Clone)]
 pub struct NodeSpec {
     what: What,

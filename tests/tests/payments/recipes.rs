@@ -1,4 +1,4 @@
-//! The services of `docs/payments.md`, as they are printed.
+//! The services of `docs/payments.md`, as it prints or links them.
 
 use super::provider::Provider;
 use super::service::{Service, receipt};
@@ -11,8 +11,6 @@ fn the_page_prints_the_files_that_are_tested() {
     let files = [
         include_str!("../../recipes/payment.rs"),
         include_str!("../../recipes/axum.rs"),
-        include_str!("../../recipes/tonic.rs"),
-        include_str!("../../recipes/actix.rs"),
     ];
     let without_title = files.map(|file| file.split_once("\n\n").unwrap().1);
     assert_eq!(printed.collect::<Vec<_>>(), without_title);

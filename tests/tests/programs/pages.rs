@@ -89,6 +89,16 @@ fn every_link_has_a_target() {
     assert!(count > 60, "only {count} links were found");
 }
 
+/// A package does not contain the files that a relative link would name.
+#[test]
+fn the_readme_of_a_package_has_no_relative_link() {
+    for package in ["lock-macros", "lock-runtime", "lockctl"] {
+        let prose = prose(&repository().join(package).join("README.md"));
+        let mut links = prose.split("](").skip(1);
+        assert!(links.all(|link| link.starts_with("https://")), "{package}");
+    }
+}
+
 /// Returns the source code. Strings that continue on the next line are joined.
 fn sources() -> String {
     let mut all = String::new();

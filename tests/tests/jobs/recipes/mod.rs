@@ -1,8 +1,8 @@
-//! The recipes for jobs, as `docs/recipes.md` prints them. Only the empty function at their end is replaced.
+//! The recipes for jobs, as `docs/cron.md` prints them. Only the empty function at their end is replaced.
 
 #[test]
 fn the_page_prints_these_recipes() {
-    let page = include_str!("../../../../docs/recipes.md");
+    let page = include_str!("../../../../docs/cron.md");
     for recipe in [
         include_str!("cron.rs"),
         include_str!("scheduler.rs"),

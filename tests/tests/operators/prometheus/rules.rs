@@ -150,7 +150,7 @@ fn each_alert_has_a_test_where_it_fires_and_one_where_it_does_not() {
 
 #[test]
 fn each_alert_has_a_severity_a_description_and_a_section_in_the_runbook() {
-    let page = read(&repository("deploy/prometheus/README.md"));
+    let page = read(&repository("deploy/runbook.md")).to_lowercase();
     for (name, rule) in alerts() {
         let severity = text(&rule["labels"]["severity"]);
         assert!(["page", "ticket"].contains(&severity), "{name}: {severity}");
@@ -160,8 +160,8 @@ fn each_alert_has_a_severity_a_description_and_a_section_in_the_runbook() {
         let anchor = format!("deploy/runbook.md#{}", name.to_lowercase());
         let url = text(&rule["annotations"]["runbook_url"]);
         assert!(url.ends_with(&anchor), "{name}: {url}");
-        let row = format!("| `{name}` | {severity} |");
-        assert!(page.contains(&row), "the page has no row {row}");
+        let section = format!("### {}\n\n*{severity}.*", name.to_lowercase());
+        assert!(page.contains(&section), "the runbook lacks {section:?}");
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) const MAX_TTL: Duration = Duration::from_secs(3);
 /// The `wait` of a request that is expected to fail.
 pub(crate) const WAIT: Duration = Duration::from_millis(1500);
 
-/// Every time limit is longer by this, because test machines are busy. `docs/faults.md` shows the measured times.
+/// Every time limit is longer by this, because test machines are busy.
 pub(crate) const TOLERANCE: Duration = Duration::from_secs(3);
 
 /// The library repeats an unconfirmed release at least this often while it is connected.

@@ -10,7 +10,6 @@ use crate::quorum::fault_matrix::fault::{
     Fault, FaultKind, MAX_TTL, NODE_TIMEOUT, Outcome, Phase, RELEASE_RETRY, Recovery, TOLERANCE,
     TTL,
 };
-use crate::quorum::fault_matrix::page::{self, Measured};
 use crate::quorum::fault_matrix::phases::{self, PhaseResult};
 use futures_util::future::join_all;
 use lock_runtime::{LockManager, LockManagerBuilder, NodeSpec, NodeVote, Tls, Vote};
@@ -19,7 +18,6 @@ use lock_tests::{
     Certificate, DEADLINE, Fleet, RedisServer, effort, eventually, eventually_async, logs,
 };
 use std::fmt;
-use std::time::Instant;
 
 /// Matches the keys of all locks in these tests.
 const KEYS: &str = "matrix:*";
@@ -40,12 +38,9 @@ pub(crate) async fn run(name: &'static str, fault: &'static Fault, phase: Phase)
             tokio::spawn(run_on(fleet, name, fault, phase))
         })
         .collect();
-    let (mut measured, mut failures) = (Measured::default(), Vec::new());
+    let mut failures = Vec::new();
     for test in tests {
-        match test.await {
-            Ok(times) => measured.add(times),
-            Err(failure) => failures.push(failure),
-        }
+        failures.extend(test.await.err());
     }
     if let Some(failure) = failures.pop() {
         let (others, log) = (failures.len(), logs::captured());
@@ -53,7 +48,6 @@ pub(crate) async fn run(name: &'static str, fault: &'static Fault, phase: Phase)
         std::panic::resume_unwind(failure.into_panic());
     }
     assert_no_password(&logs::captured());
-    page::save(name, phase, measured);
 }
 
 async fn start_fleet(fault: &Fault, nodes: usize) -> Fleet {
@@ -81,9 +75,8 @@ async fn start_fleet(fault: &Fault, nodes: usize) -> Fleet {
     fleet
 }
 
-async fn run_on(fleet: Fleet, name: &'static str, fault: &'static Fault, phase: Phase) -> Measured {
+async fn run_on(fleet: Fleet, name: &'static str, fault: &'static Fault, phase: Phase) {
     let minority = (fleet.servers().len() - 1) / 2;
-    let mut measured = Measured::default();
     for faulty in [minority, minority + 1] {
         if faulty > 0 {
             let case = TestCase {
@@ -93,10 +86,9 @@ async fn run_on(fleet: Fleet, name: &'static str, fault: &'static Fault, phase: 
                 phase,
                 faulty,
             };
-            measured.add(case.run().await);
+            case.run().await;
         }
     }
-    measured
 }
 
 /// Deletes the lock of the other client.
@@ -232,7 +224,7 @@ impl<'a> TestCase<'a> {
         .await;
     }
 
-    async fn run(&self) -> Measured {
+    async fn run(&self) {
         let (result, manager, broken_nodes) = match self.phase {
             Phase::Connecting => phases::connecting(self).await,
             Phase::Acquiring => phases::acquiring(self).await,
@@ -255,19 +247,13 @@ impl<'a> TestCase<'a> {
         for server in self.fleet.servers() {
             release_other_client(server, &key);
         }
-        let repaired = Instant::now();
-        let mut measured = Measured::of(self.is_minority(), result.took);
         if self.fault.recovery != Recovery::NewUrl {
             self.assert_works_again(&manager).await;
-            measured.again = repaired.elapsed();
             self.assert_no_keys().await;
-            measured.gone = repaired.elapsed();
             self.wait_until_all_nodes_are_used(&manager).await;
-            measured.used = repaired.elapsed();
             assert_no_password(&format!("{manager:?}"));
         }
         self.assert_no_keys().await;
-        measured
     }
 
     fn check(&self, result: &PhaseResult) {
