@@ -50,8 +50,6 @@ mod pages {
     struct Readme;
     #[doc = include_str!("../../docs/cron.md")]
     struct Cron;
-    #[doc = include_str!("../../docs/deployment.md")]
-    struct Deployment;
     #[doc = include_str!("../../docs/recipes.md")]
     struct Recipes;
     #[doc = include_str!("../../docs/redis.md")]
