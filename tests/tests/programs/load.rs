@@ -1,7 +1,7 @@
 //! Short runs of `scripts/load`: a service under load sells nothing twice, even if lock nodes or one of its processes
 //! fail.
 //!
-//! `docs/load.md` has the results of longer runs with 500 customers.
+//! `docs/benchmarks.md` has the results of longer runs with 500 customers.
 
 use crate::programs::numbers;
 use lock_tests::DEADLINE;
