@@ -13,7 +13,7 @@ pub struct Once;
 impl LockRequest {
     /// Runs the job successfully once for each period, over all processes, whatever their timers do.
     ///
-    /// A call returns [`LockError::AlreadyDone`] if the job has succeeded in this period. A job that fails runs again at
+    /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the job has succeeded in this period. A job that fails runs again at
     /// the next call. A timer may ring early by a tenth of the period.
     ///
     /// ```
@@ -37,7 +37,7 @@ impl LockRequest {
     /// Runs the job successfully once for this tick, over all processes. Use it if your scheduler knows the time at which
     /// the job is due.
     ///
-    /// A call returns [`LockError::AlreadyDone`] if the job has succeeded for this tick or a later one. This holds for
+    /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the job has succeeded for this tick or a later one. This holds for
     /// eight days after the run, and for a week after each such call.
     ///
     /// With [`wait`](Self::wait), other processes stand by while the job runs. If its process

@@ -60,7 +60,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// Requests for one key are executed in the order in which they were sent. So a release always finds the lock that
     /// an earlier request has taken.
     ///
-    /// The node has to call [`Request::may_leave`] in the same step in which it fixes that order, and must not send the request
+    /// The node has to call [`Request::may_leave`] in the same step in which it fixes that order. It must not send the request
     /// after an error. Otherwise a request could take the lock after its release, or the release would skip this node.
     fn send(&self, request: &Arc<Request>, reply: ReplyTo);
 
