@@ -1,4 +1,23 @@
 //! Names of earlier releases. They keep released programs compiling, and the library does not use them.
+//!
+//! # Upgrade from db00b39
+//!
+//! Each warning names the replacement of a deprecated item. `Verdict` gives no warning, and is now `LockStatus`.
+//! `connections_per_node` has no effect. `Finding::risk()` borrows from its finding.
+//!
+//! The compiler does not find these changes:
+//!
+//! | case | db00b39 | now |
+//! |---|---|---|
+//! | `NotConfigured.is_outage()` | `true` | `false` |
+//! | no manager, and the function returns `()` or `Option` | logs | panics in debug builds |
+//! | `ttl` above `max_ttl`, with renewal | `InvalidTtl` | is shortened, with a warning |
+//! | HTTP status of `Lost`, `AlreadyHeld`, `InvalidTtl`, `NotConfigured` | 503 | 500 |
+//! | HTTP status of `InvalidKey` | 503 | 400 |
+//! | `Retry-After` | the rest of the lease | 1 |
+//! | body of a 503 | `the lock service is not available` | `not available, try again later` |
+//! | `Debug` of errors | the fields | the same as `Display` |
+//! | `DownCause` in an `as` cast | a number | another number |
 #![allow(missing_docs, reason = "each deprecation note names the replacement")]
 
 use std::time::Duration;
