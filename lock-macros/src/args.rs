@@ -7,6 +7,7 @@ mod cron;
 mod reader;
 #[cfg(test)]
 mod tests;
+mod transaction;
 mod values;
 
 use std::time::Duration;
@@ -46,6 +47,11 @@ pub(crate) struct Options {
     pub(crate) catch_up: Option<Time>,
     pub(crate) remember: Option<Time>,
     pub(crate) request: Option<Expr>,
+    pub(crate) on_replay: Option<Expr>,
+    pub(crate) database: Option<Expr>,
+    pub(crate) transaction: Option<Ident>,
+    /// The name of a variant of `Isolation`.
+    pub(crate) isolation: Option<Ident>,
     pub(crate) lease: Option<Ident>,
     pub(crate) fenced: Option<Expr>,
     pub(crate) manager: Option<Expr>,
@@ -99,19 +105,28 @@ pub(crate) enum OnCancel {
 pub(crate) struct InvalidArgs {
     pub(crate) errors: Error,
     pub(crate) lease: Option<Ident>,
+    pub(crate) transaction: Option<Box<(Ident, Option<Expr>)>>,
     pub(crate) krate: Option<Path>,
 }
 
 impl InvalidArgs {
     /// Combines the errors of the arguments with other errors.
     pub(crate) fn new(args: std::result::Result<Args, Self>, others: [Option<Error>; 2]) -> Self {
-        let (own, lease, krate) = match args {
-            Ok(Args { options, .. }) => (None, options.lease, options.krate),
+        let (own, lease, transaction, krate) = match args {
+            Ok(Args { options, .. }) => (
+                None,
+                options.lease,
+                options
+                    .transaction
+                    .map(|name| Box::new((name, options.database))),
+                options.krate,
+            ),
             Err(Self {
                 errors,
                 lease,
+                transaction,
                 krate,
-            }) => (Some(errors), lease, krate),
+            }) => (Some(errors), lease, transaction, krate),
         };
         let all = others.into_iter().flatten().chain(own);
         let errors = all.reduce(|mut all, error| {
@@ -122,6 +137,7 @@ impl InvalidArgs {
         Self {
             errors: errors.unwrap_or_else(unknown),
             lease,
+            transaction,
             krate,
         }
     }
@@ -187,6 +203,18 @@ const ARGUMENTS: &[Argument] = &[
     }),
     argument("request", "&order", |draft, value| {
         set(&mut draft.options.request, values::request(value))
+    }),
+    argument("on_replay", "|value| value", |draft, value| {
+        set(&mut draft.options.on_replay, transaction::on_replay(value))
+    }),
+    argument("database", "self.db", |draft, value| {
+        set(&mut draft.options.database, transaction::database(value))
+    }),
+    argument("transaction", "tx", |draft, value| {
+        set(&mut draft.options.transaction, transaction::name(value))
+    }),
+    argument("isolation", "serializable", |draft, value| {
+        set(&mut draft.options.isolation, transaction::isolation(&value))
     }),
     argument("wait", "\"2s\"", |draft, value| {
         values::wait(value).map(|wait| draft.options.wait = wait)

@@ -2,7 +2,7 @@
 
 mod call;
 
-use proc_macro2::{Ident, Span, TokenStream};
+use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
@@ -50,18 +50,29 @@ fn check(arguments: &TokenStream, function: &Function) -> Result<(Args, Output),
         if remembers && matches!(function.form, Form::Async) {
             output.check_storable()?;
         }
+        if args
+            .as_ref()
+            .is_ok_and(|args| args.options.transaction.is_some())
+        {
+            output.check_result()?;
+        }
         Ok(output)
     });
     let lease = match &args {
         Ok(args) => &args.options.lease,
         Err(invalid) => &invalid.lease,
     };
-    let lease = lease
-        .as_ref()
-        .map_or(Ok(()), |lease| params::check_lease(signature, lease));
+    let lease = lease.as_ref().map_or(Ok(()), |lease| {
+        params::check_name(signature, lease, "lease")
+    });
     let parameters = lease.and_then(|()| {
-        args.as_ref()
-            .map_or(Ok(()), |args| check_task(args, function))
+        args.as_ref().map_or(Ok(()), |args| {
+            check_task(args, function)?;
+            check_no_return(args, function)?;
+            args.options.transaction.as_ref().map_or(Ok(()), |name| {
+                params::check_name(signature, name, "transaction")
+            })
+        })
     });
     match (args, output, parameters) {
         (Ok(args), Ok(output), Ok(())) => Ok((args, output)),
@@ -82,6 +93,44 @@ fn check_task(args: &Args, function: &Function) -> syn::Result<()> {
         "remember"
     };
     params::check_owned(&function.signature, argument)
+}
+
+/// Finds `lease.point_of_no_return` in a function that cannot have a mark.
+fn check_no_return(args: &Args, function: &Function) -> syn::Result<()> {
+    fn find(lease: &Ident, tokens: TokenStream) -> Option<Ident> {
+        let trees: Vec<_> = tokens.into_iter().collect();
+        let here = trees.windows(3).find_map(|call| match call {
+            [
+                TokenTree::Ident(name),
+                TokenTree::Punct(_),
+                TokenTree::Ident(method),
+            ] if name == lease && method == "point_of_no_return" => Some(method.clone()),
+            _ => None,
+        });
+        here.or_else(|| {
+            trees.iter().find_map(|tree| match tree {
+                TokenTree::Group(group) => find(lease, group.stream()),
+                _ => None,
+            })
+        })
+    }
+    let options = &args.options;
+    let problem = match &options.remember {
+        None => {
+            "`point_of_no_return` needs `remember`, which says how long its mark lasts: add `remember = \"24h\"`"
+        }
+        Some(_) if !options.finishes() => {
+            "after `point_of_no_return`, the body has to reach its end: remove `on_cancel = stop`"
+        }
+        Some(_) => return Ok(()),
+    };
+    let call = options
+        .lease
+        .as_ref()
+        .and_then(|lease| find(lease, function.body.block().stream()));
+    call.map_or(Ok(()), |method| {
+        Err(syn::Error::new(method.span(), problem))
+    })
 }
 
 // A simplified example. The real output is in `tests/expansions`.
@@ -236,8 +285,10 @@ fn guarded(args: &Args, function: &str, output: &Output, content: &GuardedBody<'
     let type_hint = output.type_hint(&krate);
     let lease = args.options.lease.as_ref();
     let lease = lease.map(|name| lease_binding(name, &krate));
+    let transaction = args.options.transaction.as_ref().map(transaction_binding);
     let block = body.block();
-    let inner = quote_spanned!(generated_at(body.span())=> #type_hint #captures #lease #block);
+    let inner =
+        quote_spanned!(generated_at(body.span())=> #type_hint #captures #lease #transaction #block);
     // The compiler reports here if a parameter was moved before. It names the parameter only in code that is not
     // generated.
     let inner = body.with_content(inner);
@@ -280,6 +331,14 @@ fn lease_binding(name: &Ident, krate: &TokenStream) -> TokenStream {
         let #name = #krate::__private::running_lease();
         #[allow(clippy::used_underscore_binding)]
         let #name: &#krate::Lease = &#name;
+    }
+}
+
+/// Declares the connection in the body. The body owns it, even if its block is not `move`.
+fn transaction_binding(name: &Ident) -> TokenStream {
+    quote_spanned! {Span::mixed_site()=>
+        let mut __lock_lent = __lock_connection;
+        let #name = __lock_lent.connection();
     }
 }
 

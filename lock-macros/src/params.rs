@@ -92,15 +92,15 @@ pub(crate) fn has_mutable(signature: &Signature) -> bool {
         || bindings(signature).iter().any(|binding| binding.mutable)
 }
 
-/// Returns an error if the lease has the name of a parameter, which it would hide.
-pub(crate) fn check_lease(signature: &Signature, lease: &Ident) -> Result<()> {
+/// Returns an error if the lease or the transaction has the name of a parameter, which it would hide.
+pub(crate) fn check_name(signature: &Signature, name: &Ident, of: &str) -> Result<()> {
     let mut bindings = bindings(signature).into_iter();
-    if bindings.all(|binding| binding.name != lease) {
+    if bindings.all(|binding| binding.name != name) {
         return Ok(());
     }
     Err(Error::new(
-        lease.span(),
-        format!("`{lease}` is already the name of a parameter: give the lease another name"),
+        name.span(),
+        format!("`{name}` is already the name of a parameter: give the {of} another name"),
     ))
 }
 

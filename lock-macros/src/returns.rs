@@ -107,6 +107,24 @@ impl Output {
         ))
     }
 
+    /// Returns an error for a type that is plainly no `Result`. The compiler reports the other ones.
+    pub(crate) fn check_result(&self) -> Result<()> {
+        match without_parentheses(&self.ty) {
+            Type::Tuple(_) => {}
+            Type::Path(ty)
+                if ty
+                    .path
+                    .segments
+                    .last()
+                    .is_some_and(|last| last.ident == "Option") => {}
+            _ => return Ok(()),
+        }
+        Err(Error::new(
+            self.start,
+            "with `transaction`, `Ok` commits and `Err` rolls back: return `Result<T, E>`, where `E: From<LockError>`",
+        ))
+    }
+
     /// Returns the codec of `remember`. The `Json<T>` of web frameworks is not `Deserialize`, so its `T` is stored.
     pub(crate) fn codec(&self, krate: &TokenStream) -> TokenStream {
         if let Type::Infer(_) = self.ty {

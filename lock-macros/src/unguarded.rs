@@ -22,9 +22,19 @@ pub(crate) fn without_lock(function: Function, invalid: &InvalidArgs) -> TokenSt
     let lease = invalid
         .lease
         .as_ref()
-        .filter(|lease| params::check_lease(&signature, lease).is_ok())
+        .filter(|lease| params::check_name(&signature, lease, "lease").is_ok())
         .map(|lease| placeholder_lease(lease, invalid));
-    let block = body.block();
+    let transaction = invalid.transaction.as_deref();
+    let transaction =
+        transaction.filter(|(name, _)| params::check_name(&signature, name, "transaction").is_ok());
+    // The type of the connection may be unknown, so the body is not checked.
+    let block = match transaction {
+        Some((_, database)) => {
+            let database = database.iter();
+            quote!(#(let _ = &(#database);)* loop {})
+        }
+        None => body.block().into_token_stream(),
+    };
     let body = body.with_content(quote!(#(#inner_attrs)* #captures #lease #block));
     quote!(#(#attrs)* #vis #signature #body)
 }

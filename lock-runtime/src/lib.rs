@@ -23,6 +23,8 @@
 //! |---|---|
 //! | lock a function | [`distributed_lock`](macro@crate::distributed_lock) |
 //! | make a payment safe against hang-ups and retries | `remember` of the attribute, and `docs/payments.md` |
+//! | commit work in my database exactly once | [`transaction`] |
+//! | call a card provider at most once | [`Lease::point_of_no_return`] |
 //! | connect to my Redis servers | [`LockManager::builder`], [`LockManager::from_env`], [`install`] |
 //! | run a job on a schedule, or a consumer on one replica | [`LockManager::repeat`], [`LockManager::lead`] |
 //! | lock a part of a function | [`LockManager::lock`] |
@@ -54,6 +56,7 @@
 //! | `cron` | `cron`, `zone` and `catch_up`: jobs with a cron expression |
 //! | `metrics` | metrics through the crate `metrics` |
 //! | `remember` | `remember` and `request`: a retry gets the stored result of the first call |
+//! | `sqlx-08`, `sqlx-09` | the pools of that version of sqlx as `database`. Only 0.9 needs Rust 1.94 |
 //! | `tls` | `rediss://` URLs, and the type `Tls` |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -66,7 +69,7 @@ pub use admin::check::{
     DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity,
 };
 pub use admin::{
-    ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, StoredResult,
+    Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, StoredResult,
 };
 pub use config::{LockManagerBuilder, NodeSpec, memory};
 #[expect(deprecated)]
@@ -117,6 +120,7 @@ mod runtime;
 mod simulation;
 mod telemetry;
 mod token;
+pub mod transaction;
 mod util;
 
 /// Only for the code that the attribute generates. It is not in `__private`, because compiler messages show its path.
@@ -144,6 +148,11 @@ pub mod __private {
     };
     pub use crate::key::IntoKey;
     pub use crate::manager::{LockManager, request};
+
+    /// Calls `on_replay`. This tells the compiler the types of the closure.
+    pub fn replay<T>(value: T, on_replay: impl FnOnce(T) -> T) -> T {
+        on_replay(value)
+    }
 
     /// Makes the closure `FnOnce`, so that its future can keep a mutable borrow of a parameter.
     pub fn call_once<T>(closure: impl FnOnce() -> T) -> T {

@@ -32,6 +32,8 @@ pub(crate) struct LockOptions {
     pub(crate) on_lost: OnLost,
     /// The function runs in a task of its own, so that it finishes if its caller is dropped.
     pub(crate) finishes: bool,
+    /// The function runs in a transaction, and its result is only in the database.
+    pub(crate) has_transaction: bool,
     pub(crate) fenced: bool,
     /// An argument of the function has put a brace into the key.
     pub(crate) has_braces_from_data: bool,
@@ -104,6 +106,7 @@ impl LockOptions {
             max_hold: None,
             on_lost: OnLost::Cancel,
             finishes: false,
+            has_transaction: false,
             fenced: false,
             has_braces_from_data: false,
             schedule: None,
@@ -129,7 +132,9 @@ impl LockOptions {
     /// What the nodes look for before they grant the lock.
     pub(crate) fn lookup(&self) -> Option<Lookup> {
         if self.remember.is_some() {
-            return Some(Lookup::Result(Recall::First { room: None }));
+            // The attempt knows how much room the nodes need.
+            let room = (!self.has_transaction).then_some(0);
+            return Some(Lookup::Result(Recall::First { room }));
         }
         self.schedule.map(|schedule| Lookup::Job(schedule.job()))
     }

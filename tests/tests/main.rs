@@ -14,4 +14,5 @@ mod programs;
 mod quorum;
 mod released;
 mod servers;
+mod transactions;
 mod waiting;

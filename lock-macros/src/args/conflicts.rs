@@ -18,10 +18,15 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
         job_with(options, seen, "hold_at_least"),
         both_every_and_tick(options, seen),
         cron_with(seen),
-        without_cron(seen, "zone"),
-        without_cron(seen, "catch_up"),
+        needs(seen, "zone", "cron", "\"0 3 * * *\""),
+        needs(seen, "catch_up", "cron", "\"0 3 * * *\""),
         remember_with(seen),
-        request_without_remember(seen),
+        needs(seen, "request", "remember", "\"24h\""),
+        needs(seen, "on_replay", "remember", "\"24h\""),
+        needs(seen, "database", "transaction", "tx"),
+        needs(seen, "isolation", "transaction", "tx"),
+        transaction_without_database(seen),
+        transaction_hides_lease(options),
     ]
     .into_iter()
     .flatten()
@@ -104,14 +109,6 @@ fn cron_with(seen: &[Ident]) -> Option<Error> {
     Some(Error::new(name.span(), problem))
 }
 
-fn without_cron(seen: &[Ident], argument: &str) -> Option<Error> {
-    let name = seen.iter().find(|name| *name == argument)?;
-    let problem = format!("`{name}` has no effect without `cron`: add `cron = \"0 3 * * *\"`");
-    seen.iter()
-        .all(|name| name != "cron")
-        .then(|| Error::new(name.span(), problem))
-}
-
 fn remember_with(seen: &[Ident]) -> Option<Error> {
     seen.iter().find(|name| *name == "remember")?;
     seen.iter().find_map(|name| {
@@ -123,12 +120,27 @@ _ => return None, };
 Some(Error::new(name.span(), problem)) })
 }
 
-fn request_without_remember(seen: &[Ident]) -> Option<Error> {
-    let name = seen.iter().find(|name| *name == "request")?;
-    let problem = "`request` has no effect without `remember`: add `remember = \"24h\"`";
+fn needs(seen: &[Ident], argument: &str, needed: &str, example: &str) -> Option<Error> {
+    let name = seen.iter().find(|name| *name == argument)?;
+    let problem = format!("`{name}` has no effect without `{needed}`: add `{needed} = {example}`");
     seen.iter()
-        .all(|name| name != "remember")
+        .all(|name| name != needed)
         .then(|| Error::new(name.span(), problem))
+}
+
+fn transaction_without_database(seen: &[Ident]) -> Option<Error> {
+    let name = seen.iter().find(|name| *name == "transaction")?;
+    let problem = "`transaction` needs a pool: add `database = self.db`";
+    seen.iter()
+        .all(|name| name != "database")
+        .then(|| Error::new(name.span(), problem))
+}
+
+fn transaction_hides_lease(options: &Options) -> Option<Error> {
+    let name = options.transaction.as_ref()?;
+    let problem =
+        format!("`{name}` is already the name of the lease: give the transaction another name");
+    (options.lease.as_ref() == Some(name)).then(|| Error::new(name.span(), problem))
 }
 
 fn known(time: &Time) -> Option<Duration> {

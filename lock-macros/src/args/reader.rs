@@ -131,6 +131,9 @@ impl Reader {
                 errors: errors
                     .unwrap_or_else(|| Error::new(attribute, "`key` and `ttl` are required")),
                 lease: options.lease,
+                transaction: options
+                    .transaction
+                    .map(|name| Box::new((name, options.database))),
                 krate: options.krate,
             }),
         }

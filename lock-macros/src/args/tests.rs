@@ -305,7 +305,10 @@ fn every_example_is_valid() {
         }
         match *name {
             "zone" | "catch_up" => text.push("cron = SCHEDULE".into()),
-            "request" => text.push("remember = LIFE".into()),
+            "request" | "on_replay" => text.push("remember = LIFE".into()),
+            "database" => text.push("transaction = tx".into()),
+            "transaction" => text.push("database = db".into()),
+            "isolation" => text.push("database = db, transaction = tx".into()),
             _ => {}
         }
         let text = text.join(", ");

@@ -283,7 +283,7 @@ pub(super) fn krate(value: Expr) -> Result<Path> {
     }
 }
 
-fn is_word(value: &Expr, word: &str) -> bool {
+pub(super) fn is_word(value: &Expr, word: &str) -> bool {
     matches!(value, Expr::Path(path) if path.path.is_ident(word))
 }
 
@@ -298,7 +298,7 @@ pub(super) fn string(value: &Expr) -> Option<&LitStr> {
 }
 
 /// Returns an error if the value is one of `words` in quotes.
-fn check_quotes(argument: &str, value: &Expr, words: &[&str]) -> Result<()> {
+pub(super) fn check_quotes(argument: &str, value: &Expr, words: &[&str]) -> Result<()> {
     let Some(text) = string(value) else {
         return Ok(());
     };
@@ -308,6 +308,6 @@ fn check_quotes(argument: &str, value: &Expr, words: &[&str]) -> Result<()> {
     }
 }
 
-fn quotes_error(argument: &str, at: Span, word: &impl std::fmt::Display) -> Error {
+pub(super) fn quotes_error(argument: &str, at: Span, word: &impl std::fmt::Display) -> Error {
     Error::new(at, format!("remove the quotes: `{argument} = {word}`"))
 }

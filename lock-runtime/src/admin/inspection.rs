@@ -24,7 +24,59 @@ pub struct Inspection {
     pub last_run: Option<LastRun>,
     /// The stored result, if the lock is for a function with `remember`.
     pub result: Option<StoredResult>,
+    /// A function has passed its point of no return, and has no result. If the lock is held, it may still be running.
+    pub doubt: Option<Doubt>,
     needed: usize,
+}
+
+/// The mark of a [point of no return](crate::Lease::point_of_no_return).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Doubt {
+    /// How long ago the function has passed that point.
+    pub age: Duration,
+    /// How long the nodes keep the mark.
+    pub remaining: Duration,
+    /// How many nodes have it.
+    pub nodes: usize,
+}
+
+impl Doubt {
+    /// A result on a majority, or a later clearing, ends the doubt.
+    fn latest<'a>(
+        states: &(impl Iterator<Item = &'a KeyState> + Clone),
+        has_result: bool,
+    ) -> Option<Self> {
+        let results = states.clone().filter_map(|state| state.result.as_ref());
+        let cleared = results
+            .filter(|result| result.was_cleared())
+            .map(|result| result.token)
+            .max();
+        let marks = states
+            .clone()
+            .filter_map(|state| state.mark)
+            .filter(|mark| Some(mark.token) > cleared);
+        let last = marks
+            .clone()
+            .max_by_key(|mark| mark.token)
+            .filter(|_| !has_result)?;
+        Some(Self {
+            age: last.age(),
+            remaining: last.left,
+            nodes: marks.count(),
+        })
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (age, remaining) = (Long(self.age), Long(self.remaining));
+        write!(
+            f,
+            "marked {age} ago, on {} of the nodes, expires in {remaining}",
+            self.nodes
+        )
+    }
 }
 
 /// A stored result of `remember`, without its value.
@@ -135,6 +187,10 @@ impl Inspection {
         let nodes: Vec<_> = nodes.into_iter().collect();
         let states = nodes.iter().filter_map(|(_, kept)| kept.as_ref().ok());
         let result = StoredResult::latest(states.clone().filter_map(|state| state.result.as_ref()));
+        let doubt = Doubt::latest(
+            &states,
+            result.as_ref().is_some_and(|result| result.nodes >= needed),
+        );
         // A node that was away may have an earlier record.
         let records = states.filter_map(|state| state.record.as_ref());
         let last_run = latest(records).1.map(LastRun::from);
@@ -157,6 +213,7 @@ impl Inspection {
             nodes: nodes.collect(),
             last_run,
             result,
+            doubt,
             needed,
         }
     }
@@ -283,6 +340,9 @@ impl fmt::Display for Inspection {
         }
         if let Some(result) = &self.result {
             writeln!(f, "stored result: {result}")?;
+        }
+        if let Some(doubt) = &self.doubt {
+            writeln!(f, "in doubt: {doubt}")?;
         }
         write!(f, "\n{table}")
     }

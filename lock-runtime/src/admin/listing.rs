@@ -27,7 +27,7 @@ const AT_A_TIME: usize = 32;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The held locks, and the jobs with a last run, sorted by key.
+    /// The held locks, the jobs with a last run, and the keys in doubt, sorted by key.
     pub locks: Vec<Inspection>,
     /// There are more keys than the limit.
     pub is_truncated: bool,
@@ -105,7 +105,10 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
                 }
             }
             let lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
-            if lock.status() != LockStatus::Free || lock.last_run.is_some() || is_unreadable(&lock)
+            if lock.status() != LockStatus::Free
+                || lock.last_run.is_some()
+                || lock.doubt.is_some()
+                || is_unreadable(&lock)
             {
                 locks.push(lock);
             }
@@ -157,10 +160,11 @@ fn cells(lock: &Inspection) -> [String; 5] {
         }
         _ => (none(), none()),
     };
-    let last_run = match &lock.last_run {
-        Some(run) => format!("{run}, by {}", name(&run.owner)),
-        None if is_unreadable(lock) => "unreadable".to_owned(),
-        None => none(),
+    let last_run = match (&lock.last_run, &lock.doubt) {
+        (_, Some(doubt)) => format!("in doubt: {doubt}"),
+        (Some(run), _) => format!("{run}, by {}", name(&run.owner)),
+        _ if is_unreadable(lock) => "unreadable".to_owned(),
+        _ => none(),
     };
     [
         Escaped(lock.key.as_str()).to_string(),

@@ -15,7 +15,7 @@ use crate::quorum::Quorum;
 use crate::telemetry::report;
 
 pub use force_release::{ForceRelease, NodeRelease};
-pub use inspection::{Inspection, LockStatus, NodeInspection, StoredResult};
+pub use inspection::{Doubt, Inspection, LockStatus, NodeInspection, StoredResult};
 pub use listing::Listing;
 pub(crate) use listing::list;
 

@@ -79,6 +79,24 @@ impl LockError {
                 f,
                 "{lock:#} not acquired: the lock manager is overloaded: {reason}"
             ),
+            Self::InDoubt { age, .. } => write!(
+                f,
+                "{lock} is in doubt: a call has passed its point of no return {} ago, without a result; check its work",
+                Long(*age)
+            ),
+            Self::DatabaseDown { reason, .. } => {
+                write!(f, "the database for {lock} is not available: {reason}")
+            }
+            Self::RolledBack { reason, .. } => {
+                write!(f, "the transaction of {lock} was rolled back: {reason}")
+            }
+            Self::TransactionRefused { reason, .. } => {
+                write!(f, "the transaction of {lock} cannot commit: {reason}")
+            }
+            Self::CommitUnknown { reason, .. } => write!(
+                f,
+                "the commit of {lock} has no answer, and may have succeeded: {reason}"
+            ),
             Self::NotConfigured { reason } => write!(f, "no lock manager is installed: {reason}"),
         }
     }

@@ -4,9 +4,10 @@ mod config;
 mod last_run;
 mod message;
 mod redact;
+mod release;
+mod status;
 mod vote;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ pub use config::{AlreadyInstalled, ConfigError};
 pub use last_run::LastRun;
 pub(crate) use message::Redacted;
 pub(crate) use redact::{panic_text, without_keys};
+pub use release::ReleaseError;
 pub(crate) use vote::Listed;
 pub use vote::{NodeVote, Vote};
 
@@ -24,8 +26,10 @@ const SKIPPED: &str = " (`repeat` skips this job)";
 
 /// Why a lock was not acquired, or was lost.
 ///
-/// The function did not run, with one exception: with [`Lost`](Self::Lost), it was stopped while it was running. `key`
-/// is the key without the prefix. If several keys were requested, it is the one that failed.
+/// The function did not run, with three exceptions. With [`Lost`](Self::Lost), it was stopped while it was running. With a
+/// transaction, the commit can fail after the function. And [`InDoubt`](Self::InDoubt) comes from inside the function.
+///
+/// `key` is the key without the prefix. If several keys were requested, it is the one that failed.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -205,6 +209,51 @@ pub enum LockError {
         /// What is missing.
         reason: Arc<str>,
     },
+
+    /// An earlier call has passed its [point of no return](crate::Lease::point_of_no_return), and has no result. Its work may be done.
+    #[non_exhaustive]
+    InDoubt {
+        /// The lock.
+        key: LockKey,
+        /// How long ago that call has passed the point.
+        age: Duration,
+    },
+
+    /// The database does not answer, or is read-only. This is an outage.
+    #[non_exhaustive]
+    DatabaseDown {
+        /// The lock.
+        key: LockKey,
+        /// What has failed, and what to do.
+        reason: Arc<str>,
+    },
+
+    /// The transaction was rolled back, for example after a serialization failure. Nothing was committed, and a retry can succeed.
+    #[non_exhaustive]
+    RolledBack {
+        /// The lock.
+        key: LockKey,
+        /// What has failed, and what to do.
+        reason: Arc<str>,
+    },
+
+    /// Nothing was committed, and a retry will fail too. For example, the table is missing, or the result cannot be stored.
+    #[non_exhaustive]
+    TransactionRefused {
+        /// The lock.
+        key: LockKey,
+        /// What has failed, and what to do.
+        reason: Arc<str>,
+    },
+
+    /// The commit has no answer, so it may have succeeded. With `remember`, `cron` or `tick`, a retry is safe.
+    #[non_exhaustive]
+    CommitUnknown {
+        /// The lock.
+        key: LockKey,
+        /// What has failed, and what to do.
+        reason: Arc<str>,
+    },
 }
 
 impl LockError {
@@ -241,11 +290,11 @@ impl LockError {
         Self::invalid_key(key, &[reason, SKIPPED].concat())
     }
 
-    /// Whether too few nodes answered. Return 503, and check the nodes. [`ShuttingDown`](Self::ShuttingDown) is not an
+    /// Whether too few nodes answered, or the database is down. Return 503, and check them. [`ShuttingDown`](Self::ShuttingDown) is not an
     /// outage, but should also be 503.
     #[must_use]
     pub fn is_outage(&self) -> bool {
-        matches!(self, Self::NoQuorum { .. })
+        matches!(self, Self::NoQuorum { .. } | Self::DatabaseDown { .. })
     }
 
     /// The key of the lock, if there is one.
@@ -270,6 +319,11 @@ impl LockError {
             | Self::InvalidCall { key, .. }
             | Self::Unreadable { key, .. }
             | Self::Overloaded { key, .. }
+            | Self::InDoubt { key, .. }
+            | Self::DatabaseDown { key, .. }
+            | Self::RolledBack { key, .. }
+            | Self::TransactionRefused { key, .. }
+            | Self::CommitUnknown { key, .. }
             | Self::ShuttingDown { key, .. } => Some(key),
             Self::NotConfigured { .. } => None,
         }
@@ -373,58 +427,4 @@ impl LockError {
         }
         self
     }
-}
-
-/// A guarded function can return `io::Result`.
-impl From<LockError> for io::Error {
-    fn from(error: LockError) -> Self {
-        let kind = match error {
-            LockError::Busy { .. } | LockError::NotDue { .. } => io::ErrorKind::WouldBlock,
-            LockError::AlreadyDone { .. } => io::ErrorKind::AlreadyExists,
-            LockError::Lost { .. } => io::ErrorKind::TimedOut,
-            LockError::Unreadable { .. } => io::ErrorKind::InvalidData,
-            LockError::NodesFull { .. } => io::ErrorKind::StorageFull,
-            LockError::AlreadyHeld { .. } => io::ErrorKind::Deadlock,
-            LockError::InvalidKey { .. }
-            | LockError::InvalidTtl { .. }
-            | LockError::InvalidCall { .. }
-            | LockError::Conflict { .. }
-            | LockError::InvalidTick { .. } => io::ErrorKind::InvalidInput,
-            LockError::NoQuorum { .. }
-            | LockError::NotConfigured { .. }
-            | LockError::Overloaded { .. }
-            | LockError::ShuttingDown { .. } => io::ErrorKind::Other,
-        };
-        Self::new(kind, error)
-    }
-}
-
-/// Why a release was not confirmed. The lease has ended in every case.
-#[derive(Clone)]
-#[non_exhaustive]
-pub enum ReleaseError {
-    /// The lock had expired before it was released. Another caller may have held it since then.
-    #[non_exhaustive]
-    Expired {
-        /// The lock.
-        key: LockKey,
-    },
-
-    /// Most nodes had already given the lock to another client, or had deleted it.
-    #[non_exhaustive]
-    NotOwner {
-        /// The lock.
-        key: LockKey,
-        /// The answer of each node.
-        votes: Vec<NodeVote>,
-    },
-
-    /// Too few nodes confirmed the release. It is retried in the background until the lock expires.
-    #[non_exhaustive]
-    Unreachable {
-        /// The lock.
-        key: LockKey,
-        /// The answer of each node.
-        votes: Vec<NodeVote>,
-    },
 }

@@ -6,34 +6,10 @@ use http::{StatusCode, header};
 use super::fallback::{FromLockError, FromOutage};
 use crate::error::LockError;
 
-/// | status | error |
-/// |---|---|
-/// | 429 | the lock is busy |
-/// | 409 | the job is done already, or is not due |
-/// | 503 | an outage, an overload or a shutdown: the client may try again |
-/// | 503 | the nodes have no room for a new result of `remember` |
-/// | 422 | the key of `remember` was used for another `request` |
-/// | 400 | an invalid key, because keys are made from the client's input |
-/// | 500 | a mistake in the program, or a lost lock: a part of the work may be done, so the client must not simply try again |
+/// See [`LockError::http_status`].
 impl From<&LockError> for StatusCode {
     fn from(error: &LockError) -> Self {
-        match error {
-            LockError::Busy { .. } => Self::TOO_MANY_REQUESTS,
-            LockError::AlreadyDone { .. } | LockError::NotDue { .. } => Self::CONFLICT,
-            LockError::Conflict { .. } => Self::UNPROCESSABLE_ENTITY,
-            LockError::NoQuorum { .. }
-            | LockError::NodesFull { .. }
-            | LockError::Overloaded { .. }
-            | LockError::ShuttingDown { .. } => Self::SERVICE_UNAVAILABLE,
-            LockError::InvalidKey { .. } => Self::BAD_REQUEST,
-            LockError::Lost { .. }
-            | LockError::AlreadyHeld { .. }
-            | LockError::InvalidTtl { .. }
-            | LockError::InvalidTick { .. }
-            | LockError::InvalidCall { .. }
-            | LockError::Unreadable { .. }
-            | LockError::NotConfigured { .. } => Self::INTERNAL_SERVER_ERROR,
-        }
+        Self::from_u16(error.http_status()).unwrap_or(Self::INTERNAL_SERVER_ERROR)
     }
 }
 
@@ -54,10 +30,7 @@ impl IntoResponse for LockError {
             Self::NotDue { .. } => "not due\n",
             Self::AlreadyDone { .. } => "already done\n",
             Self::Conflict { .. } => "this key was already used for another request\n",
-            Self::NoQuorum { .. }
-            | Self::NodesFull { .. }
-            | Self::Overloaded { .. }
-            | Self::ShuttingDown { .. } => "not available, try again later\n",
+            _ if self.http_status() == 503 => "not available, try again later\n",
             Self::InvalidKey { .. } => "the request cannot be processed\n",
             _ => "internal error\n",
         };

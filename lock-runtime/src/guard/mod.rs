@@ -154,20 +154,22 @@ impl Guard {
 
     /// Releases the lock, if there was one. Dropping the future does not stop the release.
     #[must_use]
-    pub fn finish(self) -> Boxed<()> {
-        Box::pin(async move {
-            // A function that this one has called may still run. Then its end releases the lock.
-            if let Some(Guarded(lease)) = &self.lease
-                && lease.inner().functions.load(Ordering::Acquire) == 1
-            {
-                let mut end = pin!(lease.finish());
-                poll_fn(|context| {
-                    let _inside = self.span.enter();
-                    end.as_mut().poll(context)
-                })
-                .await;
-            }
-        })
+    pub fn finish(mut self) -> Boxed<()> {
+        Box::pin(async move { self.release().await })
+    }
+
+    pub(crate) async fn release(&mut self) {
+        // A function that this one has called may still run. Then its end releases the lock.
+        if let Some(Guarded(lease)) = &self.lease.take()
+            && lease.inner().functions.load(Ordering::Acquire) == 1
+        {
+            let mut end = pin!(lease.finish());
+            poll_fn(|context| {
+                let _inside = self.span.enter();
+                end.as_mut().poll(context)
+            })
+            .await;
+        }
     }
 
     /// Checks the lease before each poll of the body. So a process that was paused for too long does not run another
@@ -179,7 +181,14 @@ impl Guard {
             .into_iter()
             .flatten()
             .map(|Guarded(lease)| lease);
-        for lease in enclosing.clone().chain([self.held()]) {
+        // After a point of no return, neither that lock nor one around it stops the body.
+        let all = enclosing.clone().chain([self.held()]);
+        let may_stop = all
+            .clone()
+            .rev()
+            .take_while(|lease| !lease.inner().is_past_no_return())
+            .count();
+        for lease in all.clone().skip(all.count() - may_stop) {
             if let (OnLost::Cancel, Err(end)) =
                 (lease.inner().options.on_lost, lease.inner().left())
             {
@@ -204,7 +213,7 @@ impl Guard {
         let Some(Guarded(lease)) = &self.lease else {
             return Poll::Pending;
         };
-        if self.request.options.on_lost == OnLost::Continue {
+        if self.request.options.on_lost == OnLost::Continue || lease.inner().is_past_no_return() {
             return Poll::Pending;
         }
         // In this order, no loss can be missed.

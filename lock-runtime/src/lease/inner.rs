@@ -3,14 +3,15 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use futures_util::{StreamExt, stream};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
+use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use crate::error::{Listed, LockError, NodeVote};
 use crate::key::{LockKey, PerKey};
@@ -18,7 +19,7 @@ use crate::local_queue::{QueuePermit, handover};
 use crate::node::KeptRecord;
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Quorum, Release, Renewed, wait_until, window};
+use crate::quorum::{Grant, Marks, Quorum, Release, Renewed, wait_until, window};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss, RenewalOutcome, report};
 use crate::util::mutex::Locked;
 
@@ -47,6 +48,9 @@ pub(crate) struct LeaseInner {
     /// The task of the function.
     function: AtomicWaker,
     ended: Notify,
+    /// The transactions inside its function take turns.
+    transactions: OnceLock<Arc<Semaphore>>,
+    pub(super) no_return: NoReturn,
 }
 
 /// Releases the only lock of a lease in a way of its own. It also gets whether the lease was still held.
@@ -112,6 +116,8 @@ impl LeaseInner {
             is_stopped: AtomicBool::new(false),
             function: AtomicWaker::new(),
             ended: Notify::new(),
+            transactions: OnceLock::new(),
+            no_return: NoReturn::default(),
         });
         let renewal = inner.next_look(inner.options.ttl / 3);
         inner.renewer.add(&inner, renewal.unwrap_or(acquired));
@@ -150,7 +156,7 @@ impl LeaseInner {
     }
 
     /// Ends the lease, if it has not ended.
-    pub(super) fn lose(&self, loss: Loss) {
+    pub(crate) fn lose(&self, loss: Loss) {
         if self.expiry.set_end(End::Lost(loss)) {
             self.record_end(End::Lost(loss));
         }
@@ -195,6 +201,25 @@ impl LeaseInner {
     /// Whether it holds this lock.
     pub(crate) fn holds(&self, quorum: &Arc<Quorum>, key: &LockKey) -> bool {
         Arc::ptr_eq(&self.quorum, quorum) && self.options.keys.contains(key) && self.left().is_ok()
+    }
+
+    pub(crate) fn prefixed_keys(&self) -> impl Iterator<Item = Arc<str>> {
+        self.options
+            .keys
+            .iter()
+            .map(|key| key.prefixed(&self.quorum.prefix))
+    }
+
+    pub(crate) fn transactions(&self) -> Arc<Semaphore> {
+        Arc::clone(
+            self.transactions
+                .get_or_init(|| Arc::new(Semaphore::new(1))),
+        )
+    }
+
+    /// The marks of its key, until the lock is released.
+    pub(crate) fn marks(&self) -> Option<Marks> {
+        self.state().grants.first()?.1.marks()
     }
 
     /// When the renewer has to look at it: for a renewal after this time, and at its end. `None`: it has ended.
@@ -264,6 +289,9 @@ impl LeaseInner {
             self.record_end(End::Released);
         }
         self.ended.notify_waiters();
+        if self.is_past_no_return() && !self.has_succeeded.load(Ordering::Acquire) {
+            self.report_doubt("the function has passed its point of no return, and has no result");
+        }
         if let Some(release) = state.releaser
             && let Some((permit, grant)) = state.grants.pop()
         {

@@ -201,7 +201,7 @@ impl LockManager {
         admin::inspect(&self.inner.quorum, key.into()).await
     }
 
-    /// Lists the held locks, and the last runs of jobs, whose keys begin with `start`. It looks at the first `limit` keys in
+    /// Lists the held locks, the last runs of jobs, and the keys in doubt, whose keys begin with `start`. It looks at the first `limit` keys in
     /// alphabetical order, and changes nothing.
     ///
     /// ```
@@ -270,7 +270,8 @@ impl LockManager {
         .await
     }
 
-    /// Clears the stored result of a function with `remember`, so that the next call runs it again. For operators.
+    /// Clears the stored result of a function with `remember`, so that the next call runs it again. For operators. It also
+    /// clears a key in doubt, but no receipt in the database.
     ///
     /// Dropping the future does not stop it.
     ///

@@ -247,6 +247,16 @@ fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, Lo
             });
         }
     }
+    if let Some(outer) = current::find(|lease| lease.inner().options.has_transaction) {
+        let reason = format!(
+            "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",
+            outer.inner().options.name
+        );
+        return Err(LockError::InvalidCall {
+            key: options.first_key(),
+            reason: reason.into(),
+        });
+    }
     shared_keys::check_braces(manager, &options)?;
     shared_keys::check_functions(manager, &options);
     Ok(options)

@@ -34,7 +34,7 @@ pub(crate) use stored::record::{
     Counts, EARLY_DIVISOR, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
 };
 pub(crate) use stored::result::{Content, KeptResult, Kind, Recall, ResultLimit};
-pub(crate) use stored::{Kept, Lookup};
+pub(crate) use stored::{Kept, KeptMark, Lookup};
 pub(crate) use watch::Watch;
 
 /// How long calls wait for the first connections, counted from the start of the manager.
@@ -94,7 +94,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
-    /// The keys of its locks, and of its jobs with a record. Changes nothing.
+    /// The keys of its locks, of its jobs with a record, and of its marks. Changes nothing.
     fn scan(
         self: Arc<Self>,
         _: Arc<Scan>,
@@ -170,6 +170,7 @@ pub(crate) struct KeyState {
     /// The last successful run, if the lock is for a job.
     pub(crate) record: Option<KeptRecord>,
     pub(crate) result: Option<KeptResult>,
+    pub(crate) mark: Option<KeptMark>,
     /// The key of a record has a value that is no record.
     pub(crate) is_unreadable: bool,
     /// The vote of the node counts after this time.

@@ -1,6 +1,7 @@
 //! What a node is asked about a lock, and what it answers.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -80,6 +81,16 @@ pub(crate) enum Action {
     },
     /// Asks who holds the lock.
     Look,
+    /// Stores the mark of a point of no return, if the token owns the lock and the node has no result and no other mark.
+    Mark {
+        /// The fencing token of the holder.
+        token: u64,
+        /// A mark with a smaller fencing token does not count.
+        cleared: u64,
+        life: Duration,
+    },
+    /// Deletes a mark with one of these fencing tokens. The answer is [`Answer::Free`].
+    Unmark(RangeInclusive<u64>),
 }
 
 /// The answer of a node.
@@ -101,6 +112,8 @@ pub(crate) enum Answer {
     Unreadable,
     /// The node has no room for a new result. The lock was not taken.
     Full,
+    /// Another function has passed its point of no return so long ago.
+    Marked(Duration),
     /// The lock has no owner.
     Free,
     /// The lock is released, or stays only as long as requested. The node has the record, if there is one.
@@ -179,7 +192,11 @@ impl Request {
                 Instant::now() < *until && self.owner.sent_to.mark(node),
                 "the lease has ended",
             ),
-            Action::RaiseFence(_) | Action::Release { .. } | Action::Look => return Ok(()),
+            Action::RaiseFence(_)
+            | Action::Release { .. }
+            | Action::Look
+            | Action::Mark { .. }
+            | Action::Unmark(_) => return Ok(()),
         };
         if may_leave {
             Ok(())

@@ -35,8 +35,8 @@ use tokio::sync::SemaphorePermit;
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{
-    Deadline, Holder, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
-    Tokens, WaiterId, Watched,
+    Deadline, Holder, LockOwner, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit,
+    Token, Tokens, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
@@ -50,6 +50,7 @@ pub(crate) use release::{Release, Unconfirmed};
 pub(crate) use renewal::Renewed;
 pub(crate) use startup::Startup;
 pub(crate) use stored::Found;
+pub(crate) use stored::mark::Marks;
 pub use stored::record::Tick;
 pub(crate) use stored::record::{Schedule, Window};
 pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
@@ -356,6 +357,11 @@ impl Quorum {
     /// The positions of the nodes in the order in which they decide about a key.
     fn ranks(&self, wire: &str) -> Vec<usize> {
         ranking::ranks(wire, self.nodes.iter().map(|node| &**node.name()))
+    }
+
+    /// A random owner with the label of this process.
+    pub(crate) fn new_owner(&self) -> Result<LockOwner, getrandom::Error> {
+        Ok(self.tokens.fresh(self.label.as_ref())?.owner())
     }
 
     /// How many nodes have to grant a lock.

@@ -36,7 +36,7 @@ pub(super) fn error(
         )),
         Ok(Answer::Full) => Some(Vote::Failed("it has no room for a new result".into())),
         Ok(Answer::Unreadable) => Some(Vote::Failed(unreadable(wanted).into())),
-        Ok(Answer::Free | Answer::Released { .. } | Answer::NotOurs) => None,
+        Ok(Answer::Free | Answer::Marked(_) | Answer::Released { .. } | Answer::NotOurs) => None,
         Err(error) => Some(Vote::from(error)),
     });
     if decision != Decision::NoQuorum {

@@ -54,7 +54,14 @@ pub struct Remembered<T> {
 type Outcome<T, E> = Result<Result<Remembered<T>, E>, LockError>;
 
 impl<T> Remembered<T> {
-    fn stored(value: T) -> Self {
+    pub(crate) fn fresh(value: T) -> Self {
+        Self {
+            value,
+            is_fresh: true,
+        }
+    }
+
+    pub(crate) fn stored(value: T) -> Self {
         Self {
             value,
             is_fresh: false,
@@ -64,7 +71,19 @@ impl<T> Remembered<T> {
     /// For the attribute, which returns the value alone.
     #[doc(hidden)]
     pub fn plain<E>(outcome: Outcome<T, E>) -> Result<Result<T, E>, LockError> {
-        outcome.map(|result| result.map(|remembered| remembered.value))
+        Self::replayed(outcome, |value| value)
+    }
+
+    /// The same with `on_replay`.
+    #[doc(hidden)]
+    pub fn replayed<E>(
+        outcome: Outcome<T, E>,
+        on_replay: impl FnOnce(T) -> T,
+    ) -> Result<Result<T, E>, LockError> {
+        Ok(
+            outcome?
+                .map(|Self { value, is_fresh }| if is_fresh { value } else { on_replay(value) }),
+        )
     }
 }
 
@@ -228,12 +247,7 @@ impl Guard {
         } else {
             self.finish().await;
         }
-        outcome.map(|result| {
-            result.map(|value| Remembered {
-                value,
-                is_fresh: true,
-            })
-        })
+        outcome.map(|result| result.map(Remembered::fresh))
     }
 
     fn release_with(
@@ -257,6 +271,7 @@ impl Guard {
             .remember
             .as_ref()
             .map_or(Duration::ZERO, |remember| remember.life);
+        self.held().inner().succeed();
         let (caller, other) = oneshot::channel();
         let result = FreshResult {
             content,
@@ -274,17 +289,14 @@ impl Guard {
         {
             tracing::error!(name = options.name, reason, left_out, "result not stored");
         }
-        if is_changed && SETTING_LINES.may_log(options.name, "changed").is_some() {
-            tracing::warn!(
-                name = options.name,
-                "a result changes when it is read from JSON, so a retry gets another value; give each enum a tag"
-            );
+        if is_changed {
+            warn_of_change(options.name);
         }
         other
     }
 
     /// Counts a call whose body does not run.
-    fn count(&self, error: Option<&LockError>) {
+    pub(crate) fn count(&self, error: Option<&LockError>) {
         let outcome = match error {
             None => ResultOutcome::Stored,
             Some(LockError::Conflict { .. }) => ResultOutcome::Conflict,
@@ -298,12 +310,21 @@ impl Guard {
     }
 }
 
-fn request(options: &LockOptions) -> Option<&[u8]> {
+pub(crate) fn warn_of_change(name: &'static str) {
+    if SETTING_LINES.may_log(name, "changed").is_some() {
+        tracing::warn!(
+            name,
+            "a result changes when it is read from JSON, so a retry gets another value; give each enum a tag"
+        );
+    }
+}
+
+pub(crate) fn request(options: &LockOptions) -> Option<&[u8]> {
     options.remember.as_ref()?.request.as_ref()?.as_deref().ok()
 }
 
 /// The stored value. Requests are only compared if both calls have one, so a rollout can add `request`.
-fn read<W, T: Serialize + DeserializeOwned>(
+pub(crate) fn read<W, T: Serialize + DeserializeOwned>(
     options: &LockOptions,
     content: &Content,
     codec: &Codec<W, T>,

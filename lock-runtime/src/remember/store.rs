@@ -33,6 +33,7 @@ impl FreshResult {
         let (options, metrics) = (&lease.options, lease.metrics.clone());
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);
+        let marks = grant.marks().filter(|_| lease.has_asked_for_mark());
         let storing = grant.store(Arc::clone(&self.content), self.life, is_held);
         Arc::clone(&quorum).runtime.spawn(async move {
             let (outcome, result) = match storing.chosen().await {
@@ -52,6 +53,11 @@ impl FreshResult {
             }
             if outcome == ResultOutcome::Superseded {
                 let _ = self.caller.send(chosen);
+            } else {
+                drop(self.caller);
+            }
+            if let Some(marks) = marks.filter(|_| outcome != ResultOutcome::Unconfirmed) {
+                marks.delete().await;
             }
         });
     }

@@ -146,7 +146,7 @@ impl Recorder {
             Action::Renew { .. } => (None, true),
             Action::RaiseFence(fence) => (Some(fence), false),
             Action::Release { .. } => (None, false),
-            Action::Look => return 0,
+            Action::Look | Action::Mark { .. } | Action::Unmark(_) => return 0,
         };
         let index = self.attempt(client, &request.owner.token, &request.owner.key, now);
         let attempt = &mut self.attempts[index];
@@ -169,7 +169,7 @@ impl Recorder {
                 ..
             } if result.keeps_lock => {}
             Action::Release { .. } => attempt.is_released = true,
-            Action::Acquire { .. } | Action::Look => {}
+            _ => {}
         }
         if takes_lock {
             attempt.sent_at = now;

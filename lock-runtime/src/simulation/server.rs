@@ -37,6 +37,8 @@ impl ServerRequest {
                 Action::RaiseFence(_) => "raise fence",
                 Action::Release { .. } => "release",
                 Action::Look => "look",
+                Action::Mark { .. } => "mark",
+                Action::Unmark(_) => "unmark",
             },
             Self::Holder(_) => "holder",
             Self::Watch(_) => "watch",
@@ -76,6 +78,7 @@ impl ServerAnswer {
             Self::Lock(Answer::Unreadable) => "unreadable",
             Self::Lock(Answer::Full) => "full",
             Self::Lock(Answer::Free) => "free",
+            Self::Lock(Answer::Marked(_)) => "marked",
             Self::Lock(Answer::Released { .. }) => "released",
             Self::Lock(Answer::NotOurs) => "not ours",
             Self::Holder(Some(_)) => "has a holder",
@@ -266,7 +269,9 @@ impl Server {
                     record,
                 }
             }
-            Action::RaiseFence(_) | Action::Look => request.action.clone(),
+            Action::RaiseFence(_) | Action::Look | Action::Mark { .. } | Action::Unmark(_) => {
+                request.action.clone()
+            }
         };
         // A server executes each request that arrives, even if the client has released the lock since. The memory node
         // would reject such a request, so the request gets a new `Ownership`.

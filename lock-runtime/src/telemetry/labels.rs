@@ -80,6 +80,8 @@ labels! {
         Unconfirmed = "unconfirmed",
         /// The function ran, but the result of another run was chosen.
         Superseded = "superseded",
+        /// A function has passed its point of no return, and has no result.
+        InDoubt = "in_doubt",
     }
 
     /// Why a lock was lost.

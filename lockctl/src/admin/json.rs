@@ -68,6 +68,11 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             "bytes": result.bytes,
             "expires_in_ms": millis(result.remaining),
         })),
+        "doubt": lock.doubt.as_ref().map(|doubt| json!({
+            "age_ms": millis(doubt.age),
+            "expires_in_ms": millis(doubt.remaining),
+            "nodes": doubt.nodes,
+        })),
     })
 }
 

@@ -158,7 +158,10 @@ async fn apply(
             locks.clear_last_run(&lock.key).await?;
         }
         Change::ClearResult => {
-            require(lock.result.is_some(), "stored result")?;
+            require(
+                lock.result.is_some() || lock.doubt.is_some(),
+                "stored result",
+            )?;
             locks.clear_result(&lock.key).await?;
         }
     }

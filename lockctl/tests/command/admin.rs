@@ -56,3 +56,14 @@ fn check_reports_its_findings_as_json() {
     assert_eq!(report["servers"][0]["state"], "Down");
     assert_eq!(report["findings"][0]["severity"], "problem");
 }
+
+#[test]
+fn a_key_in_doubt_is_listed_and_cleared() {
+    let site = Site::start(1);
+    let mark = ["SET", "{shop:k}:lock-doubt", "1 7 7200000", "EX", "3600"];
+    let _: String = site.fleet.servers()[0].command(&mark);
+    let doubt = &site.json("list", 0)["locks"][0]["doubt"];
+    assert!(doubt["age_ms"].as_u64().unwrap() >= 3_600_000, "{doubt}");
+    assert_eq!(site.json("clear-result k --yes", 0)["done"], true);
+    assert!(site.json("inspect k", 0)["doubt"].is_null());
+}

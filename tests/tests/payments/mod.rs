@@ -3,6 +3,7 @@
 mod commands;
 mod example;
 mod finish;
+mod no_return;
 mod pressure;
 mod provider;
 mod recipes;

@@ -214,6 +214,22 @@ spec:
             summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the calls of {{ $labels.name }} are refused"
             description: "Before any node was asked: no nodes are configured, the key or the TTL is invalid, the caller holds this lock already, or the process shuts down."
             runbook_url: https://example.com/deploy/runbook.md#lockcallsrefused
+        - alert: LockKeyInDoubt
+          expr: |
+            sum by (namespace, job, name) (
+              (
+                max_over_time(lock_results_total{outcome="in_doubt"}[10m]) unless lock_results_total{outcome="in_doubt"} offset 10m
+                unless on (namespace, job, instance) (up offset 10m == 0)
+                and on () (count(up offset 10m) > 0)
+              )
+              or increase(lock_results_total{outcome="in_doubt"}[10m])
+            ) > 0
+          labels:
+            severity: ticket
+          annotations:
+            summary: "{{ $labels.job }}: a key of {{ $labels.name }} is in doubt"
+            description: "A call has passed its point of no return, and has no result. Its work, such as a charge, may be done. Find out before the mark expires."
+            runbook_url: https://example.com/deploy/runbook.md#lockkeyindoubt
     - name: lock-jobs
       rules:
         - alert: LockJobOverdue

@@ -7,6 +7,7 @@ mod state;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::future::ready;
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,9 +16,9 @@ use futures_util::future::BoxFuture;
 
 use super::watch::Watches;
 use super::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeyState, LockOwner, Lookup,
-    MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request, Scan, Token,
-    VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
+    LockOwner, Lookup, MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request,
+    Scan, Token, VotingState, WaiterId, Watched,
 };
 use super::{Diagnosis, Found};
 use crate::token::FORCED;
@@ -73,6 +74,7 @@ impl MemoryNode {
         state.fences.expire(now);
         state.records.expire(now);
         state.results.expire(now);
+        state.marks.expire(now);
         Ok(state)
     }
 
@@ -119,6 +121,35 @@ impl MemoryNode {
         (job.is_time && ahead > MOST_AHEAD).then_some(ahead)
     }
 
+    /// The answer that ends an acquire, or what an earlier function has left, and its fencing token.
+    fn look_up(
+        &self,
+        state: &mut State,
+        key: &Arc<str>,
+        lookup: Option<Lookup>,
+    ) -> Result<ControlFlow<Answer, (Option<Kept>, u64)>, NodeError> {
+        Ok(ControlFlow::Continue(match &lookup {
+            None => (None, 0),
+            Some(Lookup::Result(recall)) => match state.result(key) {
+                Some(result) if matches!(recall, Recall::First { .. }) && !result.was_cleared() => {
+                    return Ok(ControlFlow::Break(Answer::Done(Kept::Result(result))));
+                }
+                Some(result) => (Some(Kept::Result(result.clone())), result.token),
+                None => (None, 0),
+            },
+            Some(Lookup::Job(job)) => match (self.ahead(job), state.record(key)) {
+                (Some(ahead), _) => return Ok(ControlFlow::Break(Answer::Ahead(ahead))),
+                (None, Some(run)) if job.is_done(&run) => {
+                    return Ok(ControlFlow::Break(Answer::Done(Kept::Run(
+                        state.keep_alive(key, run, job.life)?,
+                    ))));
+                }
+                (None, Some(run)) => (Some(Kept::Run(run.clone())), run.record.order.token),
+                (None, None) => (None, 0),
+            },
+        }))
+    }
+
     fn execute(&self, request: &Request, position: usize) -> Result<Answer, NodeError> {
         let Ownership { key, token, .. } = &*request.owner;
         let mut state = self.state()?;
@@ -129,27 +160,9 @@ impl MemoryNode {
         let other = owner.filter(|_| !is_ours).cloned();
         match &request.action {
             Action::Acquire { ttl, fence, lookup } => {
-                let (record, of_record) = match lookup {
-                    None => (None, 0),
-                    Some(Lookup::Result(recall)) => match state.result(key) {
-                        Some(result)
-                            if matches!(recall, Recall::First { .. }) && !result.was_cleared() =>
-                        {
-                            return Ok(Answer::Done(Kept::Result(result)));
-                        }
-                        Some(result) => (Some(Kept::Result(result.clone())), result.token),
-                        None => (None, 0),
-                    },
-                    Some(Lookup::Job(job)) => match (self.ahead(job), state.record(key)) {
-                        (Some(ahead), _) => return Ok(Answer::Ahead(ahead)),
-                        (None, Some(run)) if job.is_done(&run) => {
-                            return Ok(Answer::Done(Kept::Run(
-                                state.keep_alive(key, run, job.life)?,
-                            )));
-                        }
-                        (None, Some(run)) => (Some(Kept::Run(run.clone())), run.record.order.token),
-                        (None, None) => (None, 0),
-                    },
+                let (record, of_record) = match self.look_up(&mut state, key, *lookup)? {
+                    ControlFlow::Continue(found) => found,
+                    ControlFlow::Break(answer) => return Ok(answer),
                 };
                 if let Some(owner) = other {
                     return Ok(Answer::Held(owner));
@@ -177,6 +190,21 @@ impl MemoryNode {
                 state.store(key, Some(fence)).map(Answer::granted)
             }
             Action::RaiseFence(_) => Err("the lock is not ours there".into()),
+            &Action::Mark {
+                token,
+                cleared,
+                life,
+            } => state.store_mark(
+                key,
+                KeptMark {
+                    token,
+                    life,
+                    left: life,
+                },
+                cleared,
+                is_ours,
+            ),
+            Action::Unmark(tokens) => Ok(state.unmark(key, tokens)),
             Action::Look if is_ours => Ok(Answer::Held(token.owner())),
             Action::Look => Ok(other.map_or(Answer::Free, Answer::Held)),
             Action::Release {
@@ -277,6 +305,7 @@ impl Node for MemoryNode {
                 fence: state.fences.get(&key).copied(),
                 record: state.record(&key),
                 result: state.result(&key),
+                mark: state.mark(&key),
                 is_unreadable: false,
                 abstains: None,
             })
@@ -296,7 +325,13 @@ impl Node for MemoryNode {
     ) -> BoxFuture<'static, Result<BTreeSet<String>, NodeError>> {
         self.answer(|state| {
             let mut found = BTreeSet::new();
-            for key in state.locks.by_key.keys().chain(state.records.by_key.keys()) {
+            for key in state
+                .locks
+                .by_key
+                .keys()
+                .chain(state.records.by_key.keys())
+                .chain(state.marks.by_key.keys())
+            {
                 scan.add(&mut found, key);
             }
             Ok(found)

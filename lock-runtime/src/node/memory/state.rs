@@ -1,13 +1,15 @@
 //! What a node in memory stores.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::node::{
-    Fence, ForceReleaseRequest, Holder, KeptRecord, KeptResult, LockOwner, NodeError, Record,
+    Answer, Fence, ForceReleaseRequest, Holder, KeptMark, KeptRecord, KeptResult, LockOwner,
+    NodeError, Record,
 };
 use crate::token::FORCED;
 use crate::util::time;
@@ -18,6 +20,7 @@ pub(super) struct State {
     pub(super) fences: Expiring<u64>,
     pub(super) records: Expiring<Arc<Record>>,
     pub(super) results: Expiring<KeptResult>,
+    pub(super) marks: Expiring<KeptMark>,
 }
 
 impl State {
@@ -118,6 +121,41 @@ impl State {
         self.results
             .set(key, result.clone(), left.max(result.left))?;
         Ok(true)
+    }
+
+    pub(super) fn mark(&self, key: &Arc<str>) -> Option<KeptMark> {
+        let (mark, expires) = self.marks.by_key.get(key)?;
+        let left = expires.saturating_duration_since(time::now());
+        Some(KeptMark { left, ..*mark })
+    }
+
+    /// See [`Action::Mark`](crate::node::Action::Mark). `is_ours`: the caller owns the lock.
+    pub(super) fn store_mark(
+        &mut self,
+        key: &Arc<str>,
+        mark: KeptMark,
+        cleared: u64,
+        is_ours: bool,
+    ) -> Result<Answer, NodeError> {
+        let counts = |other: &KeptMark| other.token != mark.token && other.token >= cleared;
+        if let Some(other) = self.mark(key).filter(counts) {
+            return Ok(Answer::Marked(other.age()));
+        }
+        if !is_ours || self.result(key).is_some_and(|result| !result.was_cleared()) {
+            return Ok(Answer::NotOurs);
+        }
+        self.marks.set(key, mark, mark.life)?;
+        Ok(Answer::granted(0))
+    }
+
+    pub(super) fn unmark(&mut self, key: &Arc<str>, tokens: &RangeInclusive<u64>) -> Answer {
+        if self
+            .mark(key)
+            .is_some_and(|mark| tokens.contains(&mark.token))
+        {
+            self.marks.remove(key);
+        }
+        Answer::Free
     }
 
     /// Stores a fencing token unless a larger one is stored. Returns the one before.

@@ -19,6 +19,8 @@ const RECORD: &str = ":lock-record";
 
 const RESULT: &str = ":lock-result";
 
+const MARK: &str = ":lock-doubt";
+
 /// Why this key cannot be a lock, if nodes store something else there. This is checked for every lock, so it is quick.
 pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
     let is = |suffix| key.contains(suffix) && is_sibling(&[prefix, key].concat(), suffix);
@@ -32,6 +34,8 @@ pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
         Some("it marks another lock that processes wait for; use another key")
     } else if is(RESULT) {
         Some("it stores the result of another lock; use another key")
+    } else if is(MARK) {
+        Some("it marks the point of no return of another lock; use another key")
     } else if is(RECORD) {
         Some("it stores the last run of a job; use another key")
     } else {
@@ -62,14 +66,19 @@ pub(in crate::node) fn record(lock: &str) -> String {
     in_slot_of(lock, RECORD)
 }
 
-/// The locks for which [`record`] returns this key. `a` and `{a}` have the same one.
-pub(super) fn jobs_of_record(key: &str) -> impl Iterator<Item = &str> {
-    let lock = key.rsplit_once(RECORD).map(|(lock, _)| lock);
-    let untagged = lock.and_then(|lock| lock.strip_prefix('{')?.strip_suffix('}'));
-    untagged
-        .into_iter()
-        .chain(lock)
-        .filter(move |lock| record(lock) == key)
+/// The locks for which [`record`] or [`mark`] returns this key. `a` and `{a}` have the same one.
+pub(super) fn locks_of(key: &str) -> impl Iterator<Item = &str> {
+    [RECORD, MARK].into_iter().flat_map(move |suffix| {
+        let lock = key.rsplit_once(suffix).map(|(lock, _)| lock);
+        let untagged = lock.and_then(|lock| lock.strip_prefix('{')?.strip_suffix('}'));
+        let locks = untagged.into_iter().chain(lock);
+        locks.filter(move |lock| in_slot_of(lock, suffix) == key)
+    })
+}
+
+/// The key that stores the mark of a point of no return.
+pub(super) fn mark(lock: &str) -> String {
+    in_slot_of(lock, MARK)
 }
 
 /// The key that stores the result of a function with `remember`.

@@ -116,7 +116,9 @@ impl Server {
     fn accepts(&self, request: &Request) -> Result<(), NodeError> {
         let (needs_vote, needs_answer) = match request.action {
             Action::Acquire { .. } | Action::Look => (true, true),
-            Action::Renew { .. } | Action::RaiseFence(_) => (false, true),
+            Action::Renew { .. } | Action::RaiseFence(_) | Action::Mark { .. } => (false, true),
+            // The mark may be waiting on the same connection.
+            Action::Unmark(_) => (false, false),
             // The first release is still waiting on the same connection.
             Action::Release { is_retry, .. } => (false, is_retry),
         };
@@ -184,7 +186,7 @@ impl Server {
                 self.guard.votes()?;
                 Ok(Answer::found(&owner, token))
             }
-            (Action::Release { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
+            (Action::Release { .. } | Action::Mark { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
             (Action::Release { record, .. }, Value::Int(released @ 1..=4))
                 if released <= 2 || record.is_some() =>
             {
@@ -204,7 +206,12 @@ impl Server {
                     others_wait: released % 2 == 0,
                 })
             }
-            (Action::Look, Value::Nil) => Ok(Answer::Free),
+            (Action::Mark { .. }, Value::Int(1)) => self.guard.votes().map(|()| Answer::granted(0)),
+            (Action::Mark { .. }, Value::Array(age)) => match *age {
+                [Value::Int(age)] => Ok(Answer::Marked(Duration::from_millis(age.unsigned_abs()))),
+                _ => Err(NOT_REDIS.into()),
+            },
+            (Action::Unmark(_), Value::Int(0)) | (Action::Look, Value::Nil) => Ok(Answer::Free),
             (Action::Look, Value::BulkString(owner)) => Ok(Answer::Held(LockOwner(owner.into()))),
             _ => Err(NOT_REDIS.into()),
         }

@@ -52,3 +52,31 @@ impl Kept {
         }
     }
 }
+
+/// The mark of a point of no return, and how long a node keeps it from now on. A server stores `1 <token> <life in milliseconds>`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KeptMark {
+    /// The fencing token of its function.
+    pub(crate) token: u64,
+    pub(crate) life: Duration,
+    pub(crate) left: Duration,
+}
+
+impl KeptMark {
+    pub(crate) fn age(&self) -> Duration {
+        self.life.saturating_sub(self.left)
+    }
+
+    /// As in `mark.lua`, a text that cannot be read is a new mark that no clearing hides.
+    pub(crate) fn read(text: &[u8], left: Duration) -> Self {
+        let read = || {
+            let mut numbers = text
+                .strip_prefix(b"1 ")?
+                .splitn(2, |byte| *byte == b' ')
+                .map(record::number);
+            Some((numbers.next()??, Duration::from_millis(numbers.next()??)))
+        };
+        let (token, life) = read().unwrap_or((u64::MAX, left));
+        Self { token, life, left }
+    }
+}

@@ -1,5 +1,6 @@
 //! What a successful function leaves on the nodes. Records and results agree by different rules.
 
+pub(super) mod mark;
 pub(super) mod record;
 pub(super) mod reserved_memory;
 pub(super) mod result;
@@ -22,7 +23,9 @@ pub(crate) enum Found {
     Result(Box<KeptResult>),
     /// There is no result, so the function may run.
     Room {
-        _reservation: Reservation,
+        /// The fencing token of the last clearing.
+        cleared: u64,
+        _reservation: Option<Reservation>,
     },
 }
 

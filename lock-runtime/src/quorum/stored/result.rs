@@ -9,6 +9,11 @@
 //!
 //! A clearing is a value like a result. The next caller that finds it runs its function.
 
+#![cfg_attr(
+    not(feature = "remember"),
+    allow(dead_code, reason = "only `remember` stores results")
+)]
+
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +72,11 @@ impl Quorum {
         wanted: &Wanted,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        let (reservation, room) = self.reserved_memory.reserve(self.runtime.now());
+        let needs_room = wanted.lookup != Some(Lookup::Result(Recall::First { room: None }));
+        let (reservation, room) = needs_room
+            .then(|| self.reserved_memory.reserve(self.runtime.now()))
+            .unzip();
+        let room = room.flatten();
         let wanted = Wanted {
             lookup: Some(Lookup::Result(Recall::First { room })),
             ..wanted.clone()
@@ -76,7 +85,12 @@ impl Quorum {
         if room.is_some() {
             self.reserved_memory.found(grant.sent);
         }
+        let cleared = match &grant.found {
+            Found::Result(clearing) => clearing.token,
+            _ => 0,
+        };
         grant.found = Found::Room {
+            cleared,
             _reservation: reservation,
         };
         Ok(grant)
@@ -195,7 +209,10 @@ impl Grant {
     async fn settle(mut self) -> Result<Self, NotAcquired> {
         let found = match mem::replace(&mut self.found, Found::Nothing) {
             Found::Result(found) if !found.was_cleared() => found,
-            _ => return Ok(self),
+            found => {
+                self.found = found;
+                return Ok(self);
+            }
         };
         let since = self
             .quorum
@@ -363,11 +380,15 @@ impl Quorum {
             request: None,
             payload: Box::default(),
         };
-        grant
-            .write(Arc::new(content), life)
-            .confirmed()
-            .await
-            .map(drop)
+        let marks = grant.marks();
+        grant.write(Arc::new(content), life).confirmed().await?;
+        if let Some(marks) = marks
+            && !marks.delete().await
+        {
+            let reason = "may still be in doubt, because too few lock nodes have deleted its mark; try again";
+            return Err(LockError::no_quorum(key, reason, Vec::new()));
+        }
+        Ok(())
     }
 }
 

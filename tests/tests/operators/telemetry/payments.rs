@@ -21,6 +21,14 @@ async fn counted(metric: &str, outcome: &str) {
 
 pub(super) async fn cause_every_outcome() {
     results().await;
+    let in_doubt = request(&LockManager::in_memory(), "k")
+        .remember(HOUR)
+        .run(|lease| async move {
+            lease.point_of_no_return().await.unwrap();
+            Err::<(), ()>(())
+        });
+    in_doubt.await.unwrap().unwrap_err();
+    counted("lock_results_total", "in_doubt").await;
     for outcome in ["stopped", "finished", "failed", "panicked"] {
         let (began, has_begun) = oneshot::channel();
         let (go, may_go) = oneshot::channel();

@@ -114,6 +114,12 @@ fn action() -> impl Strategy<Value = Action> {
         option::of(hours()).prop_map(move |keep| release(keep, None)),
         record().prop_map(move |record| release(None, Some(Kept::Run(KeptRecord::new(record))))),
         Just(Action::Look),
+        (1..4_u64, 0..4_u64, hours()).prop_map(|(token, cleared, life)| Action::Mark {
+            token,
+            cleared,
+            life
+        }),
+        (0..4_u64, 1..4_u64).prop_map(|(from, to)| Action::Unmark(from..=to)),
         (hours(), fence(), recall).prop_map(move |(ttl, fence, recall)| acquire(
             ttl,
             Some(fence),
@@ -153,7 +159,7 @@ async fn step(
                 record: Some(kept), ..
             },
         )) => round(kept.left_mut()),
-        Some(Ok(Answer::Ahead(time))) => *time = Duration::ZERO,
+        Some(Ok(Answer::Ahead(time) | Answer::Marked(time))) => *time = Duration::ZERO,
         _ => {}
     }
     let mut state = node
@@ -177,7 +183,15 @@ async fn step(
         .and_then(|holder| holder.remaining.as_mut());
     let record = state.record.as_mut().map(|kept| &mut kept.left);
     let result = state.result.as_mut().map(|kept| &mut kept.left);
-    [lock, record, result].into_iter().flatten().for_each(round);
+    [
+        lock,
+        record,
+        result,
+        state.mark.as_mut().map(|kept| &mut kept.left),
+    ]
+    .into_iter()
+    .flatten()
+    .for_each(round);
     (answer, state)
 }
 

@@ -9,7 +9,7 @@ use crate::node::redis::cluster::Servers;
 use crate::node::redis::connection::NOT_REDIS;
 use crate::node::redis::keys;
 use crate::node::{
-    Deadline, Holder, KeptRecord, KeptResult, KeyState, LockOwner, NodeError, Record,
+    Deadline, Holder, KeptMark, KeptRecord, KeptResult, KeyState, LockOwner, NodeError, Record,
 };
 
 /// The holder, and whether the vote of its server counts.
@@ -57,7 +57,11 @@ pub(in crate::node::redis) async fn all(
         Some(KeptRecord { record, left })
     });
     let result = stored(&ask(&keys::result(key)).await?, KeptResult::read);
+    let mark = stored(&ask(&keys::mark(key)).await?, |text, left| {
+        Some(KeptMark::read(text, left))
+    });
     Ok(KeyState {
+        mark: mark.map(|mark| mark.unwrap_or_else(|| KeptMark::read(b"", Duration::ZERO))),
         is_unreadable: record == Some(None) || result == Some(None),
         fence: fence.flatten(),
         record: record.flatten(),

@@ -32,8 +32,8 @@ pub(in crate::node::redis) async fn all(
             let (next, names) = deadline().limit(page(&server, cursor, &pattern)).await?;
             let mut candidates = Vec::new();
             for name in names.iter().filter_map(|name| str::from_utf8(name).ok()) {
-                for job in keys::jobs_of_record(name) {
-                    scan.add(&mut found, job);
+                for lock in keys::locks_of(name) {
+                    scan.add(&mut found, lock);
                 }
                 // A service with a longer prefix has a key for its votes too.
                 if scan.needs(&found, name)

@@ -54,6 +54,7 @@ scripts! {
     ACQUIRE_JOB = "acquire_job.lua" with "keys", "take", "record";
     ACQUIRE_RESULT = "acquire_result.lua" with "keys", "take", "result";
     FORCE_RELEASE = "force_release.lua" with "keys";
+    MARK = "mark.lua" with "keys", "result";
     NATIVE_RELEASE = "native_release.lua";
     NOTHING = "nothing.lua";
     RAISE_FENCE = "raise_fence.lua" with "keys";
@@ -61,6 +62,7 @@ scripts! {
     RELEASE_JOB = "release_job.lua" with "keys", "free", "record";
     RELEASE_RESULT = "release_result.lua" with "keys", "free", "result";
     RENEW = "renew.lua";
+    UNMARK = "unmark.lua" with "keys";
 }
 
 /// How a request is written for a server.
@@ -158,6 +160,34 @@ fn single(request: &Request, form: Form) -> Packed {
             record,
             ..
         } => release(request, *keep, *was_held, record.as_ref(), form),
+        // Both have the text of their script. Otherwise the first one would be sent twice, and the other one could overtake it.
+        Action::Mark {
+            token: fence,
+            cleared,
+            life,
+        } => {
+            let mut command = MARK.call(true);
+            command
+                .arg(3)
+                .arg(key)
+                .arg(&*keys::result(key))
+                .arg(&*keys::mark(key));
+            command
+                .arg(token)
+                .arg(*fence)
+                .arg(whole_millis(*life))
+                .arg(*cleared);
+            command
+        }
+        Action::Unmark(tokens) => {
+            let mut command = UNMARK.call(true);
+            command
+                .arg(1)
+                .arg(&*keys::mark(key))
+                .arg(*tokens.start())
+                .arg(*tokens.end());
+            command
+        }
         Action::Look => {
             let mut command = command("GET");
             command.arg(key);

@@ -1,0 +1,60 @@
+rule_files: [../rules/recording.yml, ../rules/alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: one payment among many is in doubt
+    interval: 1m
+    input_series:
+      - series: up{job="payments", instance="a"}
+        values: "1x30"
+      - series: lock_results_total{job="payments", instance="a", name="pay", outcome="fresh"}
+        values: "0+60x30"
+      - series: lock_results_total{job="payments", instance="a", name="pay", outcome="in_doubt"}
+        values: "0x14 1x15"
+    alert_rule_test:
+      - alertname: LockKeyInDoubt
+        eval_time: 14m
+        exp_alerts: []
+      - alertname: LockKeyInDoubt
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: payments, name: pay}
+            exp_annotations:
+              summary: "payments: a key of pay is in doubt"
+              description: "A call has passed its point of no return, and has no result. Its work, such as a charge, may be done. Find out before the mark expires."
+              runbook_url: https://example.com/deploy/runbook.md#lockkeyindoubt
+      - alertname: LockKeyInDoubt
+        eval_time: 26m
+        exp_alerts: []
+
+  - name: the first value of the counter is already 1
+    interval: 1m
+    input_series:
+      - series: up{job="payments", instance="a"}
+        values: "1x30"
+      - series: lock_results_total{job="payments", instance="a", name="pay", outcome="in_doubt"}
+        values: "_x15 1x15"
+    alert_rule_test:
+      - alertname: LockKeyInDoubt
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: payments, name: pay}
+            exp_annotations:
+              summary: "payments: a key of pay is in doubt"
+              description: "A call has passed its point of no return, and has no result. Its work, such as a charge, may be done. Find out before the mark expires."
+              runbook_url: https://example.com/deploy/runbook.md#lockkeyindoubt
+      - alertname: LockKeyInDoubt
+        eval_time: 26m
+        exp_alerts: []
+
+  - name: an old doubt of a process that was not reachable
+    interval: 1m
+    input_series:
+      - series: up{job="payments", instance="a"}
+        values: "0x14 1x15"
+      - series: lock_results_total{job="payments", instance="a", name="pay", outcome="in_doubt"}
+        values: "_x15 1x15"
+    alert_rule_test:
+      - alertname: LockKeyInDoubt
+        eval_time: 16m
+        exp_alerts: []

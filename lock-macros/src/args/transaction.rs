@@ -1,0 +1,56 @@
+//! The values of `database`, `transaction`, `isolation` and `on_replay`.
+
+use quote::ToTokens;
+use syn::spanned::Spanned;
+use syn::{Error, Expr, ExprLit, Ident, Lit, Result};
+
+use super::values::{check_quotes, is_word, quotes_error};
+
+pub(super) fn database(value: Expr) -> Result<Expr> {
+    no_literal(
+        value,
+        "`database` must be an expression for a pool, without quotes, as in `database = self.db`",
+    )
+}
+
+pub(super) fn on_replay(value: Expr) -> Result<Expr> {
+    no_literal(
+        value,
+        "`on_replay` must be a closure that changes the stored value, as in `on_replay = |value| value`",
+    )
+}
+
+fn no_literal(value: Expr, problem: &str) -> Result<Expr> {
+    match value {
+        Expr::Lit(literal) => Err(Error::new_spanned(literal, problem)),
+        value => Ok(value),
+    }
+}
+
+pub(super) fn name(value: Expr) -> Result<Ident> {
+    if let Expr::Lit(ExprLit {
+        lit: Lit::Str(text),
+        ..
+    }) = &value
+        && let Ok(name) = text.parse::<Ident>()
+    {
+        return Err(quotes_error("transaction", text.span(), &name));
+    }
+    syn::parse2(value.to_token_stream()).map_err(|_| {
+        Error::new_spanned(value, "`transaction` must be a name, which the body uses for its connection, as in `transaction = tx`")
+    })
+}
+
+pub(super) fn isolation(value: &Expr) -> Result<Ident> {
+    check_quotes("isolation", value, &["serializable", "repeatable_read"])?;
+    match value {
+        value if is_word(value, "serializable") => Ok(Ident::new("Serializable", value.span())),
+        value if is_word(value, "repeatable_read") => {
+            Ok(Ident::new("RepeatableRead", value.span()))
+        }
+        value => Err(Error::new_spanned(
+            value,
+            "`isolation` must be `serializable` or `repeatable_read`: leave it out for the default of the database",
+        )),
+    }
+}

@@ -1,0 +1,169 @@
+//! Agrees that only one function of a key passes its point of no return.
+//!
+//! That function has its mark on a majority. A node stores a mark only for the holder of the lock, and only if it has no result and
+//! no other mark. So no later function gets a majority, and no late request passes after a result has deleted the marks.
+//!
+//! A mark has the fencing token of its function. So a late deletion never hits the mark of a later function, and a mark from before
+//! a clearing does not count.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::Found;
+use crate::error::{LockError, Vote};
+use crate::key::LockKey;
+use crate::node::{Action, Answer, Ownership, Request};
+use crate::quorum::replies::{Count, Inbox, Reply, count};
+use crate::quorum::rules::votes::majority;
+use crate::quorum::{Grant, Quorum};
+use crate::util::time::Backoff;
+
+/// The pauses before a mark is taken back again.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+
+/// The marks of one key, as its holder sees them.
+#[derive(Clone, Debug)]
+pub(crate) struct Marks {
+    quorum: Arc<Quorum>,
+    key: LockKey,
+    owner: Arc<Ownership>,
+    ttl: Duration,
+    token: u64,
+    cleared: u64,
+}
+
+impl Grant {
+    /// `None`: the lock has no fencing token.
+    pub(crate) fn marks(&self) -> Option<Marks> {
+        Some(Marks {
+            quorum: Arc::clone(&self.quorum),
+            key: self.key.clone(),
+            owner: Arc::clone(&self.owner),
+            ttl: self.ttl,
+            token: self.token()?,
+            cleared: match self.found {
+                Found::Room { cleared, .. } => cleared,
+                _ => 0,
+            },
+        })
+    }
+}
+
+impl Marks {
+    /// Succeeds if a majority has stored the mark of this holder. Otherwise, or if the future is dropped, the mark is taken back.
+    pub(crate) async fn store(self, life: Duration) -> Result<(), LockError> {
+        let mut unconfirmed = Unconfirmed(Some(self.clone()));
+        let (token, cleared) = (self.token, self.cleared);
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
+            is_stored(replies) || doubt(replies).is_some()
+        });
+        self.send(
+            &inbox,
+            Action::Mark {
+                token,
+                cleared,
+                life,
+            },
+            |_| true,
+        );
+        inbox.enough().await;
+        inbox.read(|replies| match doubt(replies) {
+            Some(age) => Err(LockError::InDoubt {
+                key: self.key.clone(),
+                age,
+            }),
+            None if is_stored(replies) => Ok(()),
+            None => Err(self.not_stored(replies)),
+        })?;
+        unconfirmed.0 = None;
+        Ok(())
+    }
+
+    /// The key has a result or a clearing, so the marks of this holder and of earlier ones end. Returns whether a majority has
+    /// confirmed that. A mark that stays only causes doubt.
+    pub(crate) async fn delete(self) -> bool {
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), is_deleted);
+        self.unmark(&inbox, 0..=self.token);
+        inbox.enough().await;
+        inbox.read(is_deleted)
+    }
+
+    /// Repeats the request for up to one TTL, because one node with the mark is enough for doubt.
+    async fn take_back(&self) {
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |_| false);
+        let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
+        let all = async {
+            loop {
+                self.unmark(&inbox, self.token..=self.token);
+                inbox.all().await;
+                if inbox.read(|replies| count(replies, Result::is_err)) == 0
+                    || self.quorum.lifecycle.is_stopped()
+                {
+                    return;
+                }
+                sleep(backoff.next()).await;
+            }
+        };
+        drop(timeout(self.ttl, all).await);
+    }
+
+    fn unmark(&self, inbox: &Arc<Inbox<Count>>, tokens: RangeInclusive<u64>) {
+        self.send(inbox, Action::Unmark(tokens), |reply| {
+            !matches!(reply, Some(Ok(_)))
+        });
+    }
+
+    fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action, chosen: fn(&Reply) -> bool) {
+        let request = Request::new(&self.owner, action, self.quorum.deadline());
+        inbox.send(&self.quorum.nodes, &request, |_, reply| chosen(reply));
+    }
+
+    fn not_stored(&self, replies: &[Reply]) -> LockError {
+        let votes = self
+            .quorum
+            .votes(replies, |_, reply| match reply.as_ref()? {
+                Ok(Answer::Granted { .. }) => Some(Vote::Granted),
+                Ok(_) => Some(Vote::NotOurs),
+                Err(error) => Some(Vote::from(error)),
+            });
+        let reason = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
+        LockError::no_quorum(&self.key, reason, votes)
+    }
+}
+
+fn is_stored(replies: &[Reply]) -> bool {
+    count(replies, |answer| {
+        matches!(answer, Ok(Answer::Granted { .. }))
+    }) >= majority(replies.len())
+}
+
+fn is_deleted(replies: &[Reply]) -> bool {
+    count(replies, Result::is_ok) >= majority(replies.len())
+}
+
+/// The age of another mark.
+fn doubt(replies: &[Reply]) -> Option<Duration> {
+    replies.iter().find_map(|reply| match reply {
+        Some(Ok(Answer::Marked(age))) => Some(*age),
+        _ => None,
+    })
+}
+
+/// Takes the mark back when it is dropped. A shutdown waits for that as for a held lock.
+struct Unconfirmed(Option<Marks>);
+
+impl Drop for Unconfirmed {
+    fn drop(&mut self) {
+        if let Some(marks) = self.0.take() {
+            let quorum = Arc::clone(&marks.quorum);
+            quorum.lifecycle.grants.enter();
+            quorum.runtime.spawn(async move {
+                marks.take_back().await;
+                marks.quorum.lifecycle.grants.leave();
+            });
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! What a driver has to do.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// A pool of connections to PostgreSQL or SQLite. `docs/transactions.md` has a recipe for another driver than sqlx.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be the `database` of a lock",
+    label = "this must be a pool, or a reference to one",
+    note = "for a pool of sqlx, enable the feature `sqlx-08` or `sqlx-09` of `lock-runtime`, whichever is your version",
+    note = "for another driver, implement `lock_runtime::transaction::Database`"
+)]
+pub trait Database: Sync {
+    /// A connection that is taken from the pool.
+    type Session: Session;
+
+    /// Takes a connection that is in no transaction.
+    fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send;
+}
+
+/// One connection, for one call.
+///
+/// It can be dropped at any `.await`, even in [`begin`](Self::begin). Then it must roll back or close the connection, so that no
+/// open transaction returns to the pool.
+pub trait Session: Send + 'static {
+    /// What the function gets.
+    type Connection: Send;
+
+    /// The kind of the database.
+    fn dialect(&self) -> Dialect;
+
+    /// The connection for the function.
+    fn connection(&mut self) -> &mut Self::Connection;
+
+    /// Runs one statement to its end, and returns the first column of its first row. All parameters and columns are bytes.
+    fn query(
+        &mut self,
+        sql: &'static str,
+        parameters: &[&[u8]],
+    ) -> impl Future<Output = Result<Option<Vec<u8>>, DatabaseError>> + Send;
+
+    /// Begins a transaction with this text, which can have several statements.
+    fn begin(
+        &mut self,
+        sql: &'static str,
+    ) -> impl Future<Output = Result<(), DatabaseError>> + Send;
+
+    /// Commits the transaction.
+    fn commit(&mut self) -> impl Future<Output = Result<(), DatabaseError>> + Send;
+
+    /// Rolls the transaction back.
+    fn rollback(&mut self) -> impl Future<Output = Result<(), DatabaseError>> + Send;
+}
+
+#[diagnostic::do_not_recommend]
+impl<D: Database> Database for &D {
+    type Session = D::Session;
+
+    fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send {
+        D::connect(self)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<D: Database + Send> Database for Arc<D> {
+    type Session = D::Session;
+
+    fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send {
+        D::connect(self)
+    }
+}
+
+/// The kind of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// PostgreSQL.
+    Postgres,
+    /// SQLite 3.35 or later. The transactions of all keys run one at a time there.
+    Sqlite,
+}
+
+/// The isolation level of a transaction, in place of the default of the database. It changes nothing in SQLite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Isolation {
+    /// `REPEATABLE READ`.
+    RepeatableRead,
+    /// `SERIALIZABLE`.
+    Serializable,
+}
+
+/// An error of a driver.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DatabaseError {
+    /// The SQLSTATE of PostgreSQL, or the result code of SQLite as a decimal number. `None`: the database has not answered.
+    pub code: Option<String>,
+    /// The message. It appears in logs, so it must not contain values of rows.
+    pub message: String,
+}
+
+impl DatabaseError {
+    /// An error with these fields.
+    pub fn new(code: Option<&str>, message: impl Into<String>) -> Self {
+        Self {
+            code: code.map(str::to_owned),
+            message: message.into(),
+        }
+    }
+}
+
+impl fmt::Display for DatabaseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for DatabaseError {}

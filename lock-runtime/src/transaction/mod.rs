@@ -1,0 +1,34 @@
+//! Work in your database that commits exactly once, whatever happens to Redis.
+//!
+//! The attribute takes `database` and `transaction`, and [`LockRequest::transaction`](crate::LockRequest::transaction) does the
+//! same by hand. Both need the table of [`create_table`].
+//!
+//! With the feature `sqlx-08` or `sqlx-09`, a `PgPool`, a `SqlitePool` and an `AnyPool` of that version are a [`Database`].
+//!
+//! # The rule
+//!
+//! The table has one row for each key. After a call has got its lock, it *claims* that row with a random owner. The same statement
+//! returns the *receipt* of work that is done. The last statement of the transaction replaces the owner, but only if it is still
+//! that of the call. So the last claim wins, and no clock decides.
+
+mod begin;
+mod database;
+mod end;
+mod failure;
+mod receipt;
+#[cfg(feature = "remember")]
+mod remembered;
+mod request;
+#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
+mod sqlx;
+mod table;
+
+pub use database::{Database, DatabaseError, Dialect, Isolation, Session};
+pub use request::TransactionRequest;
+#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
+pub use sqlx::{Unprepared, unprepared};
+pub use table::{CREATE_TABLE, create_table};
+
+#[doc(hidden)]
+#[cfg(feature = "remember")]
+pub use remembered::Begun;

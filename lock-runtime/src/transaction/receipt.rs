@@ -1,0 +1,107 @@
+//! What a commit leaves in the row of its key: `1 run <tick> <life in milliseconds> <owner>` for a job, or
+//! `1 result <request> <JSON>` for `remember`. The first word is the version of the format.
+
+use std::time::Duration;
+
+use crate::error::{LastRun, LockError};
+use crate::guard::Guard;
+use crate::node::{Content, Kind};
+use crate::options::LockOptions;
+use crate::token::LockOwner;
+
+/// The proof that the work of a call is done.
+pub(super) enum Done {
+    Run(LastRun),
+    #[cfg_attr(
+        not(feature = "remember"),
+        expect(dead_code, reason = "only `remember` reads it")
+    )]
+    Result(Content),
+}
+
+/// Turns the value of a function into its receipt.
+pub trait Receipt<W> {
+    /// `None`: the value is not stored.
+    ///
+    /// # Errors
+    ///
+    /// Why the value cannot be stored.
+    fn of(self, value: &W, guard: &Guard) -> Result<Option<Vec<u8>>, String>;
+}
+
+impl<W> Receipt<W> for () {
+    fn of(self, _: &W, _: &Guard) -> Result<Option<Vec<u8>>, String> {
+        Ok(None)
+    }
+}
+
+/// The tick of a job that commits once for each one, and the life of its receipt.
+fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
+    let schedule = options
+        .schedule
+        .filter(|schedule| schedule.period().is_none())?;
+    Some((schedule.job().tick, schedule.job().life))
+}
+
+/// The receipt of a call, and its life. Without a receipt, the one in the row stays.
+pub(super) fn write(
+    options: &LockOptions,
+    owner: &[u8],
+    result: Option<Vec<u8>>,
+) -> (Vec<u8>, Duration) {
+    if let Some((tick, life)) = tick(options) {
+        let head = format!("1 run {tick} {} ", life.as_millis());
+        return ([head.as_bytes(), owner].concat(), life);
+    }
+    let life = options.remember.as_ref().map(|remember| remember.life);
+    result.zip(life).unwrap_or_default()
+}
+
+#[cfg(feature = "remember")]
+pub(super) fn of_result(request: Option<&[u8]>, json: &[u8]) -> Vec<u8> {
+    [b"1 result", request.unwrap_or(b"-"), json].join(&b' ')
+}
+
+/// Reads the answer to the claim of the call's own key.
+pub(super) fn read(options: &LockOptions, answer: &[u8]) -> Result<Option<Done>, LockError> {
+    let tick = tick(options).map(|(tick, _)| tick);
+    if answer == b"-" || tick.is_none() && options.remember.is_none() {
+        return Ok(None);
+    }
+    match (parse(answer), tick) {
+        (Some(Done::Run(run)), Some(tick)) => Ok((run.tick >= tick).then_some(Done::Run(run))),
+        (Some(result @ Done::Result(_)), None) => Ok(Some(result)),
+        _ => Err(LockError::Unreadable {
+            key: options.first_key(),
+            reason: "its receipt in `lock_claims_v1` is from another kind of function, or from a later version; use another key, or delete that row".into(),
+        }),
+    }
+}
+
+fn parse(answer: &[u8]) -> Option<Done> {
+    fn word(text: &[u8]) -> Option<(&[u8], &[u8])> {
+        let (word, rest) = text.split_at(text.iter().position(|byte| *byte == b' ')?);
+        Some((word, rest.get(1..)?))
+    }
+    fn number(text: &[u8]) -> Option<(u64, &[u8])> {
+        let (digits, rest) = word(text)?;
+        Some((str::from_utf8(digits).ok()?.parse().ok()?, rest))
+    }
+    let (left, receipt) = number(answer)?;
+    if let Some(result) = receipt.strip_prefix(b"1 result ") {
+        let (request, json) = word(result)?;
+        return Some(Done::Result(Content {
+            kind: Kind::Value,
+            request: (request != b"-").then(|| request.into()),
+            payload: json.into(),
+        }));
+    }
+    let (tick, rest) = number(receipt.strip_prefix(b"1 run ")?)?;
+    let (life, owner) = number(rest)?;
+    Some(Done::Run(LastRun {
+        age: Duration::from_millis(life.saturating_sub(left)),
+        owner: LockOwner(owner.into()),
+        tick,
+        due_in: None,
+    }))
+}

@@ -1,0 +1,147 @@
+//! A transaction under a lock, without the attribute.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+use super::begin::Open;
+use super::receipt::Receipt;
+use super::{Database, Isolation, Session};
+use crate::error::LockError;
+use crate::guard::fallback::error_text;
+use crate::guard::{Finish, Guard, running_lease};
+use crate::jobs::Once;
+use crate::lease::Lease;
+use crate::manager::{Always, LockRequest};
+
+type Connection<D> = <<D as Database>::Session as Session>::Connection;
+
+/// A request for a lock whose closure runs in a transaction. Created by [`LockRequest::transaction`].
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is run"]
+#[non_exhaustive]
+pub struct TransactionRequest<D, R = Always> {
+    request: LockRequest<R>,
+    database: D,
+    isolation: Option<Isolation>,
+}
+
+impl<R> LockRequest<R> {
+    /// Runs the closure in a transaction of this pool, as `database` and `transaction` of the attribute do. Call it after all other
+    /// settings. The [module](crate::transaction) has the rule.
+    ///
+    /// The closure gets the connection and the lease. As in sqlx, it returns a boxed future, and owns the other values that it uses.
+    ///
+    /// ```
+    /// # #[cfg(not(feature = "sqlx-08"))] fn main() {}
+    /// # #[cfg(feature = "sqlx-08")] #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let locks = lock_runtime::LockManager::in_memory();
+    /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
+    /// # sqlx::query("CREATE TABLE entries (cents BIGINT)").execute(&pool).await?;
+    /// lock_runtime::transaction::create_table(&pool).await?;
+    /// let lock = locks.lock("account:1").ttl(Duration::from_secs(8));
+    /// let booked = lock.transaction(&pool).run(|tx, _lease| {
+    ///     Box::pin(async move { sqlx::query("INSERT INTO entries VALUES (500)").execute(tx).await })
+    /// });
+    /// assert_eq!(booked.await??.rows_affected(), 1);
+    /// # Ok(()) }
+    /// ```
+    pub fn transaction<D: Database>(self, database: D) -> TransactionRequest<D, R> {
+        TransactionRequest {
+            request: self,
+            database,
+            isolation: None,
+        }
+    }
+}
+
+impl<D, R> TransactionRequest<D, R> {
+    /// The isolation level. Default: that of the database.
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.isolation = Some(isolation);
+        self
+    }
+}
+
+macro_rules! without_result {
+    ($($runs:ty),+) => {$(
+        impl<D: Database> TransactionRequest<D, $runs> {
+            /// Acquires the lock, runs the closure, and commits if it returns `Ok`. Everything else rolls back.
+            ///
+            /// # Errors
+            ///
+            /// [`LockError`] contains the reason if the closure did not run, or its `Ok` was not committed.
+            pub async fn run<F, T, E>(self, body: F) -> Result<Result<T, E>, LockError>
+            where
+                F: for<'c> FnOnce(&'c mut Connection<D>, Arc<Lease>) -> BoxFuture<'c, Result<T, E>> + Send + 'static,
+                T: Send + 'static,
+                E: Send + 'static,
+            {
+                let mut guard = Guard::new(self.request);
+                let open = guard.begin(&self.database, self.isolation).await?;
+                run(guard, open, body, ()).await
+            }
+        }
+    )+};
+}
+
+without_result!(Always, Once, Finish);
+
+#[cfg(feature = "remember")]
+impl<D: Database, C> TransactionRequest<D, crate::remember::Remember<C>> {
+    /// Returns the stored value. If there is none, runs the closure, and commits an `Ok` value together with its work.
+    ///
+    /// Needs the feature `remember`.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError`] contains the reason if there is no value, and the closure did not run or its `Ok` was not committed.
+    pub async fn run<F, T, E>(
+        self,
+        body: F,
+    ) -> Result<Result<crate::remember::Remembered<T>, E>, LockError>
+    where
+        F: for<'c> FnOnce(&'c mut Connection<D>, Arc<Lease>) -> BoxFuture<'c, Result<T, E>>
+            + Send
+            + 'static,
+        T: serde::Serialize + serde::de::DeserializeOwned + Send + 'static,
+        E: Send + 'static,
+    {
+        use super::Begun;
+        use crate::remember::Remembered;
+        use crate::remember::codec::Storable;
+
+        let (mut guard, codec) = (Guard::new(self.request), Result::<T, E>::codec());
+        let open = match guard
+            .recall_or_begin(&codec, &self.database, self.isolation)
+            .await?
+        {
+            Begun::Stored(value) => return Ok(Ok(Remembered::stored(value))),
+            Begun::Open(open) => open,
+        };
+        Ok(run(guard, open, body, codec).await?.map(Remembered::fresh))
+    }
+}
+
+fn run<S, F, T, E>(
+    guard: Guard,
+    (transaction, mut lent): Open<S>,
+    body: F,
+    receipt: impl Receipt<T> + Send + 'static,
+) -> BoxFuture<'static, Result<Result<T, E>, LockError>>
+where
+    S: Session,
+    F: for<'c> FnOnce(&'c mut S::Connection, Arc<Lease>) -> BoxFuture<'c, Result<T, E>>
+        + Send
+        + 'static,
+    T: Send + 'static,
+    E: Send + 'static,
+{
+    let body = async move { body(lent.connection(), running_lease()).await };
+    if guard.request.options.finishes {
+        transaction.spawn(guard, body, receipt, error_text)
+    } else {
+        Box::pin(transaction.run(guard, body, receipt))
+    }
+}

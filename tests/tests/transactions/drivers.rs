@@ -1,0 +1,105 @@
+//! Both versions of sqlx, with each kind of pool.
+
+macro_rules! tests {
+    ($module:ident, $sqlx:ident) => {
+        mod $module {
+            use crate::transactions::{HOUR, TTL, alone};
+            use lock_runtime::LockError;
+            use lock_runtime::transaction::{create_table, unprepared};
+            use lock_tests::Postgres;
+
+            macro_rules! commits_once {
+                ($pool:expr, $database:expr) => {
+                    create_table(&$database).await.unwrap();
+                    $sqlx::query("CREATE TABLE sales (n BIGINT)")
+                        .execute(&$pool)
+                        .await
+                        .unwrap();
+                    for (statement, is_fresh) in [
+                        ("ROLLBACK", None),
+                        ("SELECT 1", Some(true)),
+                        ("SELECT 1", Some(false)),
+                    ] {
+                        let lock = alone()
+                            .lock("k")
+                            .ttl(TTL)
+                            .remember(HOUR)
+                            .transaction($database);
+                        let sold = lock.run(move |tx, _| {
+                            Box::pin(async move {
+                                $sqlx::query("INSERT INTO sales VALUES (1)")
+                                    .execute(&mut *tx)
+                                    .await?;
+                                $sqlx::query(statement)
+                                    .execute(tx)
+                                    .await
+                                    .map(|_| "receipt \u{e4}".to_owned())
+                            })
+                        });
+                        match sold.await {
+                            Ok(sold) => {
+                                let sold = sold.unwrap();
+                                assert_eq!(
+                                    (Some(sold.is_fresh), &*sold.value),
+                                    (is_fresh, "receipt \u{e4}")
+                                );
+                            }
+                            Err(error) => assert!(
+                                is_fresh.is_none() && matches!(error, LockError::Lost { .. }),
+                                "{error}"
+                            ),
+                        }
+                    }
+                    $sqlx::query("UPDATE lock_claims_v1 SET expires_ms = 0")
+                        .execute(&$pool)
+                        .await
+                        .unwrap();
+                    let lock = alone()
+                        .lock_all((0..64).map(|key| key.to_string()))
+                        .ttl(TTL)
+                        .transaction($database);
+                    lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+                        .await
+                        .unwrap()
+                        .unwrap();
+                    let counts = $sqlx::query_as(
+                        "SELECT (SELECT count(*) FROM sales), count(*) FROM lock_claims_v1",
+                    );
+                    let counts: (i64, i64) = counts.fetch_one(&$pool).await.unwrap();
+                    assert_eq!(counts, (1, 64));
+                    $sqlx::raw_sql("DROP TABLE sales; DROP TABLE lock_claims_v1")
+                        .execute(&$pool)
+                        .await
+                        .unwrap();
+                    $pool.close().await;
+                };
+            }
+
+            #[tokio::test]
+            async fn postgres_commits_once() {
+                $sqlx::any::install_default_drivers();
+                let postgres = Postgres::start();
+                let pool = $sqlx::PgPool::connect(&postgres.url()).await.unwrap();
+                commits_once!(pool, &pool);
+                let pool = $sqlx::PgPool::connect(&postgres.url()).await.unwrap();
+                commits_once!(pool, unprepared(&pool));
+                let pool = $sqlx::AnyPool::connect(&postgres.url()).await.unwrap();
+                commits_once!(pool, &pool);
+            }
+
+            #[tokio::test]
+            async fn sqlite_commits_once() {
+                $sqlx::any::install_default_drivers();
+                let directory = tempfile::tempdir().unwrap();
+                let url = format!("sqlite://{}/shop.db?mode=rwc", directory.path().display());
+                let pool = $sqlx::SqlitePool::connect(&url).await.unwrap();
+                commits_once!(pool, &pool);
+                let pool = $sqlx::AnyPool::connect(&url).await.unwrap();
+                commits_once!(pool, &pool);
+            }
+        }
+    };
+}
+
+tests!(v08, sqlx);
+tests!(v09, sqlx_09);

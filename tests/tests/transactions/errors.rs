@@ -1,0 +1,151 @@
+//! What a call returns if the database or the function fails.
+
+use super::*;
+use futures_util::future::join_all;
+use lock_runtime::distributed_lock;
+use lock_tests::logs;
+use sqlx::Connection;
+
+struct Bank {
+    db: PgPool,
+}
+
+impl Bank {
+    /// Books a row, and ignores the outcome of one more statement.
+    #[distributed_lock(key = "account", ttl = "30s", database = self.db, transaction = tx)]
+    async fn book_and(&self, statement: &str) -> Result<(), Error> {
+        book(tx, "account", "").await?;
+        drop(sqlx::query(statement).execute(tx).await);
+        Ok(())
+    }
+}
+
+async fn failure(db: &PgPool, statement: &str) -> LockError {
+    let (locks, bank) = (alone(), Bank { db: db.clone() });
+    let error = lock_error(locks.scope(bank.book_and(statement)).await);
+    assert_eq!(locks.shutdown(Duration::ZERO).await.stopped, 0);
+    error
+}
+
+#[tokio::test]
+async fn a_database_that_cannot_be_used_names_the_fix() {
+    let (postgres, db) = start().await;
+    postgres.query("CREATE USER guest; GRANT ALL ON ledger TO guest");
+    let guest = connect(&postgres.url().replace("tests@", "guest@"), 1).await;
+    let standby = connect(
+        &(postgres.url() + "&options=-c%20default_transaction_read_only%3Don"),
+        1,
+    )
+    .await;
+    let check = async |db: &PgPool, status, fix| {
+        let error = failure(db, "SELECT 1").await;
+        assert!(error.to_string().contains(fix), "{error}");
+        assert_eq!(
+            (error.http_status(), error.is_outage()),
+            (status, status == 503)
+        );
+    };
+    check(&guest, 500, "GRANT").await;
+    check(&standby, 503, "primary").await;
+    postgres.query("DROP TABLE lock_claims_v1");
+    check(&db, 500, "create_table").await;
+    assert_eq!(rows(&postgres), "0");
+    drop(postgres);
+    check(&db, 503, "check that the database runs").await;
+}
+
+#[tokio::test]
+async fn many_replicas_create_the_table_at_once() {
+    let (postgres, db) = start().await;
+    postgres.query("DROP TABLE lock_claims_v1");
+    for created in join_all((0..10).map(|_| create_table(&db))).await {
+        created.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_failed_or_ended_transaction_does_not_count_as_committed() {
+    let (postgres, db) = start().await;
+    let error = failure(&db, "SELECT 1 / 0").await;
+    assert!(
+        error.to_string().contains("ignored a failed statement"),
+        "{error}"
+    );
+    let error = failure(&db, "ROLLBACK").await;
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    let error = failure(&db, "SELECT pg_terminate_backend(pg_backend_pid())").await;
+    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_failed_commit_says_whether_it_may_have_succeeded() {
+    let (postgres, db) = start().await;
+    let gate = |action| {
+        postgres.query(&format!("CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {action}; RETURN NULL; END'"))
+    };
+    gate("RAISE serialization_failure");
+    postgres.query("CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()");
+    assert_eq!(failure(&db, "SELECT 1").await.http_status(), 503);
+    gate("PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60)");
+    let error = failure(&db, "SELECT 1").await;
+    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+    assert!(error.http_status() == 500 && !error.is_outage());
+}
+
+#[tokio::test]
+async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
+    #[distributed_lock(key = "k", ttl = "30s", remember = "1h", database = &db, transaction = tx)]
+    async fn pay(db: PgPool, bytes: Option<usize>) -> Result<String, Error> {
+        book(tx, "account", "").await?;
+        let mut savepoint = tx.begin().await?;
+        book(&mut savepoint, "account", "undone").await?;
+        savepoint.rollback().await?;
+        Ok("x".repeat(bytes.ok_or(sqlx::Error::RowNotFound)?))
+    }
+    let ((postgres, db), locks) = (start().await, alone());
+    let call = |bytes| locks.scope(pay(db.clone(), bytes));
+    assert!(matches!(call(None).await, Err(Error::Sql(_))));
+    assert!(matches!(
+        lock_error(call(Some(100_000)).await),
+        LockError::TransactionRefused { .. }
+    ));
+    assert_eq!(rows(&postgres), "0");
+    assert_eq!(call(Some(1)).await.unwrap(), "x");
+    assert_eq!(rows(&postgres), "1");
+}
+
+#[tokio::test]
+async fn a_lock_inside_a_transaction_is_refused_and_a_transaction_inside_a_job_warns() {
+    #[distributed_lock(key = "outer", ttl = "30s", database = bank.db, transaction = _tx)]
+    async fn outer(bank: &Bank) -> Result<(), Error> {
+        bank.book_and("SELECT 1").await
+    }
+    #[distributed_lock(key = "job", ttl = "30s", every = "1h")]
+    async fn job(bank: &Bank) -> Result<(), Error> {
+        bank.book_and("SELECT 1").await
+    }
+    logs::capture();
+    let (postgres, db) = start().await;
+    let bank = Bank { db };
+    let error = lock_error(alone().scope(outer(&bank)).await);
+    assert!(error.to_string().contains("a second attribute"), "{error}");
+    alone().scope(job(&bank)).await.unwrap();
+    assert!(logs::captured().contains("gets no receipt"));
+    assert_eq!(rows(&postgres), "1");
+}
+
+#[tokio::test]
+async fn a_locked_row_is_an_error_even_for_a_job_that_skips() {
+    #[distributed_lock(key = "account", ttl = "2s", every = "1h", database = db, transaction = tx)]
+    async fn job(db: &PgPool) -> Result<(), Error> {
+        book(tx, "job", "").await.map(drop)
+    }
+    let (postgres, db) = start().await;
+    let mut frozen = db.begin().await.unwrap();
+    let insert = sqlx::query("INSERT INTO lock_claims_v1 (key, owner) VALUES ('account', '')");
+    insert.execute(&mut *frozen).await.unwrap();
+    let error = lock_error(alone().scope(job(&db)).await);
+    assert!(!error.is_busy(), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}

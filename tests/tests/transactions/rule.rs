@@ -1,0 +1,244 @@
+//! Each caller has its own manager, so only the table keeps them apart.
+
+use super::*;
+use futures_util::future::join_all;
+use lock_runtime::distributed_lock;
+use lock_runtime::transaction::Isolation;
+use lock_tests::{DEADLINE, Fleet, eventually, logs};
+use tokio::sync::oneshot;
+
+async fn pay_at(
+    locks: &LockManager,
+    db: &PgPool,
+    isolation: Option<Isolation>,
+    payment: u32,
+) -> Result<i64, Error> {
+    let account = format!("account:{}", payment % 2);
+    let outer = locks.lock(&account).ttl(TTL);
+    let paid = outer.run(|_| {
+        let lock = locks
+            .lock(format!("pay:{payment}"))
+            .ttl(TTL)
+            .remember(HOUR)
+            .transaction(db);
+        let lock = isolation.into_iter().fold(
+            lock,
+            lock_runtime::transaction::TransactionRequest::isolation,
+        );
+        lock.run(move |tx, _| {
+            Box::pin(async move { book(tx, &account, &payment.to_string()).await })
+        })
+    });
+    Ok(paid.await???.value)
+}
+
+#[tokio::test]
+async fn eight_callers_commit_nothing_twice_and_read_no_old_rows() {
+    let (postgres, db) = start().await;
+    for isolation in [
+        None,
+        Some(Isolation::RepeatableRead),
+        Some(Isolation::Serializable),
+    ] {
+        postgres.query("TRUNCATE ledger, lock_claims_v1");
+        let caller = async |_| {
+            let (locks, mut answers) = (alone(), Vec::new());
+            let mut pause = 1;
+            while answers.len() < 12 {
+                match pay_at(&locks, &db, isolation, answers.len().try_into().unwrap()).await {
+                    Ok(answer) => {
+                        answers.push(answer);
+                        pause = 1;
+                    }
+                    Err(
+                        Error::Lock(LockError::Lost { .. } | LockError::RolledBack { .. })
+                        | Error::Sql(sqlx::Error::Database(_)),
+                    ) => {
+                        // Without a lock, the callers displace each other until one has time for its commit.
+                        pause = (pause * 2).min(2000);
+                        tokio::time::sleep(Duration::from_millis(fastrand::u64(..pause))).await;
+                    }
+                    Err(error) => panic!("{error}"),
+                }
+            }
+            answers
+        };
+        let answers = join_all((0..8).map(caller)).await;
+        assert!(answers.iter().all(|own| *own == answers[0]), "{answers:?}");
+        let counts = "SELECT count(*), count(DISTINCT payment), count(DISTINCT (account, rows_before)) FROM ledger";
+        assert_eq!(postgres.query(counts), "12|12|12");
+    }
+}
+
+/// `meanwhile` runs between the work and the commit.
+#[distributed_lock(key = "pay:{payment}", ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(key = "account", ttl = "30s")]
+async fn pay_with(
+    db: &PgPool,
+    payment: &str,
+    meanwhile: impl Future<Output = ()>,
+) -> Result<i64, Error> {
+    let before = book(tx, "account", payment).await?;
+    meanwhile.await;
+    Ok(before)
+}
+
+/// Runs a call, and does this between its work and its commit.
+async fn interrupted(db: &PgPool, interruption: impl Future<Output = ()>) -> Result<i64, Error> {
+    let ((reached, has_reached), (go, may_go)) = (oneshot::channel(), oneshot::channel());
+    let first = alone().scope(pay_with(db, "first", async {
+        reached.send(()).unwrap();
+        may_go.await.unwrap();
+    }));
+    let other = async {
+        has_reached.await.unwrap();
+        interruption.await;
+        go.send(()).unwrap();
+    };
+    tokio::join!(first, other).0
+}
+
+#[tokio::test]
+async fn a_later_claim_of_the_key_or_of_an_enclosing_lock_rolls_back() {
+    let (postgres, db) = start().await;
+    for (payment, expected) in [("first", "1"), ("second", "2")] {
+        let later = async {
+            alone()
+                .scope(pay_with(&db, payment, async {}))
+                .await
+                .unwrap();
+        };
+        let error = lock_error(interrupted(&db, later).await);
+        assert!(matches!(error, LockError::Lost { .. }), "{error}");
+        assert_eq!(rows(&postgres), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_missing_row_is_not_ours() {
+    let (postgres, db) = start().await;
+    let delete = async { drop(postgres.query("DELETE FROM lock_claims_v1")) };
+    let error = lock_error(interrupted(&db, delete).await);
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "1m", remember = "1h", request = &cents, database = db, transaction = tx, on_replay = |(rows, _)| (rows, true))]
+async fn pay(db: PgPool, key: u32, cents: u32) -> Result<(i64, bool), Error> {
+    Ok((book(tx, "account", &key.to_string()).await?, false))
+}
+
+/// A check by `SELECT` would let the second claim pass, and a receipt from before the claim would be missing.
+#[tokio::test]
+async fn a_claim_waits_for_a_commit_that_has_begun_and_gets_its_receipt() {
+    let (postgres, db) = start().await;
+    postgres.query("CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'");
+    postgres.query("CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()");
+    let mut gate = db.begin().await.unwrap();
+    sqlx::query("SELECT pg_advisory_xact_lock(1)")
+        .execute(&mut *gate)
+        .await
+        .unwrap();
+    let mut calls = Vec::new();
+    for waiting in ["1", "2"] {
+        calls.push(tokio::spawn(alone().scope(pay(db.clone(), 1, 500))));
+        let waits = || postgres.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == waiting;
+        eventually(DEADLINE, "the call waits in the database", waits).await;
+    }
+    gate.commit().await.unwrap();
+    let answers = join_all(calls)
+        .await
+        .into_iter()
+        .map(|call| call.unwrap().unwrap());
+    assert_eq!(answers.collect::<Vec<_>>(), [(0, false), (0, true)]);
+    assert_eq!(rows(&postgres), "1");
+}
+
+#[tokio::test]
+async fn a_result_is_only_in_the_table_and_lasts_for_its_time() {
+    let ((postgres, db), fleet) = (start().await, Fleet::start(1));
+    let locks = fleet.patient_manager().await;
+    let call = |cents| locks.scope(pay(db.clone(), 1, cents));
+    assert_eq!(call(500).await.unwrap(), (0, false));
+    assert_eq!(fleet.servers()[0].keys("*lock-result"), [""; 0]);
+    let receipt =
+        postgres.query("SELECT encode(receipt, 'escape') FROM lock_claims_v1 WHERE key = 'pay:1'");
+    assert!(
+        receipt.starts_with("1 result ") && receipt.ends_with(" [0,false]"),
+        "{receipt}"
+    );
+    fleet.servers()[0].flush();
+    locks.scope(pay_with(&db, "1", async {})).await.unwrap();
+    assert_eq!(call(500).await.unwrap(), (0, true));
+    assert!(matches!(
+        lock_error(call(900).await),
+        LockError::Conflict { .. }
+    ));
+    postgres.query("UPDATE lock_claims_v1 SET receipt_ends_ms = receipt_ends_ms - 3600000");
+    assert_eq!(call(900).await.unwrap(), (2, false));
+}
+
+#[tokio::test]
+async fn a_result_that_redis_has_is_still_returned() {
+    let ((postgres, db), locks) = (start().await, alone());
+    let before = locks.lock("pay:1").ttl(TTL).remember(HOUR);
+    before
+        .run(|_| async { Ok::<_, ()>((7, false)) })
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(locks.scope(pay(db, 1, 500)).await.unwrap(), (7, true));
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_tick_commits_once_even_if_redis_has_no_record() {
+    #[distributed_lock(key = "job", ttl = "30s", tick = tick, database = db, transaction = tx, isolation = serializable)]
+    async fn job(db: &PgPool, tick: u32) -> Result<(), Error> {
+        let level: String = sqlx::query_scalar("SHOW transaction_isolation")
+            .fetch_one(&mut *tx)
+            .await?;
+        assert_eq!(level, "serializable");
+        book(tx, "job", "").await.map(drop)
+    }
+    logs::capture();
+    let (postgres, db) = start().await;
+    for (tick, expected) in [(2, "1"), (2, "1"), (1, "1"), (3, "2")] {
+        let locks = alone();
+        locks.scope(job(&db, tick)).await.unwrap();
+        assert_eq!(rows(&postgres), expected);
+        assert!(locks.inspect("job").await.unwrap().last_run.is_some());
+    }
+    assert!(logs::captured().contains("the database has a receipt"));
+}
+
+#[tokio::test]
+async fn transactions_under_one_lock_take_turns() {
+    let ((postgres, db), locks) = (start().await, alone());
+    let all = |_| join_all((0..4).map(|key| pay(db.clone(), key, 500)));
+    let paid = locks
+        .scope(locks.lock("outer").ttl(TTL).run(all))
+        .await
+        .unwrap();
+    assert!(paid.iter().all(Result::is_ok), "{paid:?}");
+    assert_eq!(
+        postgres.query("SELECT count(DISTINCT rows_before) FROM ledger"),
+        "4"
+    );
+}
+
+#[tokio::test]
+async fn callers_delete_expired_rows() {
+    let ((postgres, db), locks) = (start().await, alone());
+    postgres.query("INSERT INTO lock_claims_v1 (key, owner) SELECT ('old' || n)::bytea, '' FROM generate_series(1, 500) n");
+    // So many keys always cause two sweeps.
+    let lock = locks
+        .lock_all((0..128).map(|key| key.to_string()))
+        .ttl(TTL)
+        .transaction(&db);
+    lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "128");
+}
