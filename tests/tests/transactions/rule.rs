@@ -242,3 +242,47 @@ async fn callers_delete_expired_rows() {
         .unwrap();
     assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "128");
 }
+
+#[tokio::test]
+async fn a_due_time_commits_once_under_repeat() {
+    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", database = db, transaction = tx)]
+    async fn job(db: PgPool) -> Result<(), Error> {
+        book(tx, "job", "").await.map(drop)
+    }
+    let (postgres, db) = start().await;
+    for _ in 0..2 {
+        let (locks, db) = (
+            LockManager::in_memory_at(std::time::UNIX_EPOCH + 24_000 * HOUR),
+            db.clone(),
+        );
+        let repeating = tokio::spawn(locks.repeat(move || job(db.clone())));
+        lock_tests::eventually_async(DEADLINE, "the job is done", || async {
+            locks.inspect("job").await.unwrap().last_run.is_some()
+        })
+        .await;
+        repeating.abort();
+        assert_eq!(rows(&postgres), "1");
+    }
+}
+
+#[tokio::test]
+async fn a_commit_ends_the_doubt_and_a_rollback_leaves_it() {
+    #[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", lease = lease, database = db, transaction = tx)]
+    async fn charge(db: PgPool, key: u32, can_book: bool) -> Result<i64, Error> {
+        lease.point_of_no_return().await?;
+        let booked = book(tx, "account", "").await?;
+        Ok(can_book.then_some(booked).ok_or(sqlx::Error::RowNotFound)?)
+    }
+    let ((postgres, db), locks) = (start().await, alone());
+    let call = |key, can_book| locks.scope(charge(db.clone(), key, can_book));
+    for _ in 0..2 {
+        assert_eq!(call(1, true).await.unwrap(), 0);
+        assert_eq!(locks.inspect("pay:1").await.unwrap().doubt, None);
+    }
+    assert!(matches!(call(2, false).await, Err(Error::Sql(_))));
+    assert!(matches!(
+        lock_error(call(2, true).await),
+        LockError::InDoubt { .. }
+    ));
+    assert_eq!(rows(&postgres), "1");
+}
