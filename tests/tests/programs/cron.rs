@@ -36,7 +36,19 @@ async fn the_job_runs_again_when_the_lock_of_a_killed_replica_has_expired() {
 #[tokio::test]
 async fn a_replica_that_waits_takes_over_the_tick_of_a_killed_one() {
     let mut replicas = three_replicas(&[JOB, SHORT_TTL, ["--wait", "10000"]]).await;
-    let killed = replicas.in_the_middle().await;
+    // A replica that is starting, or still waits for an earlier tick, does not ask for this one.
+    let killed = lock_tests::eventually_async(3 * DEADLINE, "another replica waits", || async {
+        let run = replicas.in_the_middle().await;
+        let journal = replicas.journal();
+        let mut others = journal
+            .0
+            .iter()
+            .filter(|entry| entry.replica != run.replica);
+        others
+            .any(|entry| entry.tick == run.tick && entry.what == "asks")
+            .then_some(run)
+    })
+    .await;
     replicas.kill(&killed.replica);
     let is_same_tick = |run: &Run| run.tick == killed.tick && run.succeeded.is_some();
     let taken_over = replicas.run("the tick is taken over", is_same_tick).await;
