@@ -1,10 +1,11 @@
-//! A real PostgreSQL server for the example `payments`.
+//! A real PostgreSQL server, and a real `PgBouncer` in front of it.
 
 use crate::child::ChildProcess;
 use crate::wait::{DEADLINE, eventually_blocking};
 use rustix::process::{Signal, geteuid};
 use std::fs::{File, read_dir, read_to_string};
 use std::os::unix::fs::chown;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -19,6 +20,13 @@ const UNPRIVILEGED: u32 = 65534;
 
 /// Only a part of the name of the socket. The server does not listen on TCP.
 const PORT: &str = "5432";
+const POOLER_PORT: &str = "6432";
+
+/// Where `scripts/setup` unpacks the program.
+const PGBOUNCER: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../target/pgbouncer/usr/sbin/pgbouncer"
+);
 
 /// `initdb` needs one or two seconds of CPU time, and much longer on a busy machine.
 const SET_UP_DEADLINE: Duration = DEADLINE.saturating_mul(4);
@@ -44,33 +52,59 @@ impl Postgres {
                 .expect("root can change the owner");
         }
         make_database(&programs, directory.path());
-        let mut command = command(&programs.join("postgres"), directory.path());
-        command
-            .args([
-                "-D",
-                "data",
-                "-p",
-                PORT,
-                "-c",
-                "listen_addresses=",
-                "-c",
-                "fsync=off",
-                "-k",
-            ])
-            .arg(directory.path());
-        let server = spawn(&mut command);
+        let server = serve(&programs, directory.path());
         let mut postgres = Self {
             programs,
             directory,
             server,
         };
-        eventually_blocking(DEADLINE, "a new PostgreSQL server answers", || {
-            let ended = postgres.server.exited();
-            let log = || log(postgres.directory.path());
-            assert!(ended.is_none(), "PostgreSQL ended: {ended:?}\n{}", log());
-            postgres.try_query("SELECT 1")
-        });
+        postgres.until_it_answers();
         postgres
+    }
+
+    /// Ends all processes of the server without a checkpoint, and waits until a new one has recovered the data.
+    pub fn crash(&mut self) {
+        self.server.signal(Signal::QUIT);
+        eventually_blocking(SET_UP_DEADLINE, "PostgreSQL ends", || self.server.exited());
+        self.server = serve(&self.programs, self.directory.path());
+        self.until_it_answers();
+        assert!(log(self.directory.path()).contains("automatic recovery"));
+    }
+
+    fn until_it_answers(&mut self) {
+        eventually_blocking(SET_UP_DEADLINE, "a new PostgreSQL server answers", || {
+            let ended = self.server.exited();
+            let log = || log(self.directory.path());
+            assert!(ended.is_none(), "PostgreSQL ended: {ended:?}\n{}", log());
+            self.try_query("SELECT 1")
+        });
+    }
+
+    /// Starts a `PgBouncer` in transaction mode, with so many connections to the server.
+    pub fn pooler(&self, connections: u32) -> Pooler {
+        let directory = self.directory.path().display();
+        let settings = format!(
+            "[databases]\npostgres = host={directory} port={PORT} user={USER}\n\
+             [pgbouncer]\nlisten_port = {POOLER_PORT}\nunix_socket_dir = {directory}\nauth_type = any\n\
+             pool_mode = transaction\ndefault_pool_size = {connections}\nserver_login_retry = 1\n\
+             server_round_robin = 1\nignore_startup_parameters = extra_float_digits\n"
+        );
+        let file = self.directory.path().join("pgbouncer.ini");
+        std::fs::write(&file, settings).expect("the temporary directory is writable");
+        let mut command = Command::new(PGBOUNCER);
+        if geteuid().is_root() {
+            command.args(["--user", "nobody"]);
+        }
+        let process = ChildProcess::spawn(command.arg("--quiet").arg(file).stdin(Stdio::null()))
+            .unwrap_or_else(|error| panic!("{PGBOUNCER}: {error}. Run `scripts/setup pgbouncer`."));
+        let socket = format!("{directory}/.s.PGSQL.{POOLER_PORT}");
+        eventually_blocking(DEADLINE, "PgBouncer listens", || {
+            UnixStream::connect(&socket).is_ok()
+        });
+        Pooler {
+            url: format!("postgres://{USER}@localhost:{POOLER_PORT}/postgres?host={directory}"),
+            _process: process,
+        }
     }
 
     /// The value of `DATABASE_URL`.
@@ -132,6 +166,23 @@ impl Drop for Postgres {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
+}
+
+/// A `PgBouncer`. It is stopped when this is dropped.
+#[derive(Debug)]
+pub struct Pooler {
+    /// The value of `DATABASE_URL`.
+    pub url: String,
+    _process: ChildProcess,
+}
+
+fn serve(programs: &Path, directory: &Path) -> ChildProcess {
+    let mut command = command(&programs.join("postgres"), directory);
+    command
+        .args(["-D", "data", "-p", PORT, "-c", "listen_addresses="])
+        .args(["-c", "fsync=off", "-k"])
+        .arg(directory);
+    spawn(&mut command)
 }
 
 fn make_database(programs: &Path, directory: &Path) {

@@ -5,6 +5,7 @@ mod errors;
 mod other_driver;
 mod pool;
 mod rule;
+mod storm;
 
 use lock_runtime::transaction::create_table;
 use lock_runtime::{LockError, LockManager};

@@ -1,7 +1,7 @@
 //! What calls cost the pool.
 
 use super::*;
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use lock_runtime::distributed_lock;
 use lock_tests::dropped_after;
 
@@ -34,22 +34,25 @@ async fn a_cancelled_call_returns_no_open_transaction_to_the_pool() {
     );
 }
 
-#[tokio::test]
-async fn callers_that_wait_hold_no_connection() {
-    let ((postgres, db), locks) = (start().await, alone());
-    let held = locks.lock("account").ttl(TTL).acquire().await.unwrap();
-    let call = |_| Box::pin(locks.scope(deposit(&db)));
-    let mut calls: Vec<_> = (0..5000).map(call).collect();
-    for call in &mut calls {
-        assert!(futures_util::poll!(tokio::task::unconstrained(call)).is_pending());
+/// Some bodies take all other connections. That would never end if a waiting call had one.
+#[distributed_lock(key = "account", ttl = "30s", wait = forever, database = db, transaction = tx)]
+async fn use_the_rest(db: &PgPool, call: u32) -> Result<(), Error> {
+    if call.is_multiple_of(100) {
+        try_join_all((0..9).map(|_| db.acquire())).await?;
+        book(tx, "account", "").await?;
     }
-    let all = join_all((0..10).map(|_| db.acquire())).await;
-    assert!(all.into_iter().all(|connection| connection.is_ok()));
-    calls.truncate(50);
-    drop(held);
-    assert!(join_all(calls).await.iter().all(Result::is_ok));
-    assert_eq!(
-        postgres.query("SELECT count(DISTINCT rows_before) FROM ledger"),
-        "50"
-    );
+    Ok(())
+}
+
+mod heavy {
+    use super::*;
+
+    #[tokio::test]
+    async fn five_thousand_callers_of_one_key_use_one_connection() {
+        let ((postgres, db), locks) = (start().await, alone());
+        let calls = (0..5000).map(|call| locks.scope(use_the_rest(&db, call)));
+        try_join_all(calls).await.unwrap();
+        let seen = postgres.query("SELECT count(DISTINCT rows_before) FROM ledger");
+        assert_eq!(seen, "50");
+    }
 }

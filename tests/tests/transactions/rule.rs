@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_runtime::transaction::Isolation;
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
-use tokio::sync::oneshot;
+use tokio::sync::{Barrier, oneshot};
 
 async fn pay_at(
     locks: &LockManager,
@@ -123,12 +123,60 @@ async fn a_missing_row_is_not_ours() {
     assert_eq!(rows(&postgres), "0");
 }
 
+/// A check by `SELECT` would still see the old owner.
+#[tokio::test]
+async fn the_check_waits_for_a_claim_that_has_begun() {
+    let (postgres, db) = start().await;
+    let (send, claim) = oneshot::channel();
+    let begin_claim = async {
+        let mut claim = db.begin().await.unwrap();
+        let update =
+            sqlx::query("UPDATE lock_claims_v1 SET owner = 'other' WHERE key = 'pay:first'");
+        update.execute(&mut *claim).await.unwrap();
+        send.send(claim).unwrap();
+    };
+    let end_claim = async {
+        let claim = claim.await.unwrap();
+        let waits = || postgres.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1";
+        eventually(DEADLINE, "the call waits in the database", waits).await;
+        claim.commit().await.unwrap();
+    };
+    let error = lock_error(tokio::join!(interrupted(&db, begin_claim), end_claim).0);
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_leader_commits_nothing_after_the_claim_of_the_next_one() {
+    #[distributed_lock(key = "item:{item}", ttl = "30s", database = db, transaction = tx)]
+    async fn relay(db: &PgPool, item: &str, turn: &Barrier) -> Result<(), Error> {
+        book(tx, "outbox", item).await?;
+        turn.wait().await;
+        turn.wait().await;
+        Ok(())
+    }
+    let (postgres, db) = start().await;
+    let (slow, fast) = (Barrier::new(2), Barrier::new(1));
+    let lead = async |item, turn| {
+        let leader = alone().lead("leader").ttl(TTL);
+        leader.run(|_| relay(&db, item, turn)).await.unwrap()
+    };
+    let next = async {
+        slow.wait().await;
+        lead("second", &fast).await.unwrap();
+        slow.wait().await;
+    };
+    let error = lock_error(tokio::join!(lead("first", &slow), next).0);
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_eq!(postgres.query("SELECT payment FROM ledger"), "second");
+}
+
 #[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "1m", remember = "1h", request = &cents, database = db, transaction = tx, on_replay = |(rows, _)| (rows, true))]
 async fn pay(db: PgPool, key: u32, cents: u32) -> Result<(i64, bool), Error> {
     Ok((book(tx, "account", &key.to_string()).await?, false))
 }
 
-/// A check by `SELECT` would let the second claim pass, and a receipt from before the claim would be missing.
+/// A receipt that was read before the claim would be missing.
 #[tokio::test]
 async fn a_claim_waits_for_a_commit_that_has_begun_and_gets_its_receipt() {
     let (postgres, db) = start().await;
