@@ -46,6 +46,7 @@ impl Lease {
     ///
     /// - [`LockError::InDoubt`] if an earlier function has passed this point. Its process may still be running.
     /// - [`LockError::NoQuorum`] if too few nodes have stored the mark. It is taken back, so a retry can pass.
+    /// - [`LockError::Lost`] if the lock is lost before the nodes have answered. The mark is taken back too.
     /// - [`LockError::InvalidCall`] without `remember`, or with `on_cancel = stop`.
     ///
     /// A second call in the same function returns the same outcome.
@@ -67,13 +68,14 @@ impl Lease {
                     .into();
             return Err(LockError::InvalidCall { key, reason });
         };
-        inner.left().map_err(|end| self.lost_error(end))?;
+        let check_lease = || inner.left().map(drop).map_err(|end| self.lost_error(end));
+        check_lease()?;
         let is_first = !inner.no_return.has_asked.swap(true, Ordering::AcqRel);
         let Some(marks) = inner.marks().filter(|_| is_first) else {
             let reason = "has no mark, because an earlier `point_of_no_return` was cancelled; call the function again";
             return Err(LockError::no_quorum(&key, reason, Vec::new()));
         };
-        let marked = marks.store(remember.life).await;
+        let marked = marks.store(remember.life, check_lease).await;
         if let Err(LockError::InDoubt { .. }) = marked {
             inner.report_doubt(
                 "an earlier call has passed its point of no return, and has no result",
@@ -106,3 +108,6 @@ impl LeaseInner {
         }
     }
 }
+
+#[cfg(all(test, feature = "remember"))]
+mod tests;

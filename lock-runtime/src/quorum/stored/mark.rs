@@ -1,7 +1,10 @@
 //! Agrees that only one function of a key passes its point of no return.
 //!
 //! That function has its mark on a majority. A node stores a mark only for the holder of the lock, and only if it has no result and
-//! no other mark. So no later function gets a majority, and no late request passes after a result has deleted the marks.
+//! no other mark. So no later function gets a majority.
+//!
+//! A result or a commit deletes the marks, also on a node without that result. Late requests of an earlier function could then
+//! complete a majority. So a function only passes if its lease has lasted until the answers.
 //!
 //! A mark has the fencing token of its function. So a late deletion never hits the mark of a later function, and a mark from before
 //! a clearing does not count.
@@ -53,8 +56,13 @@ impl Grant {
 }
 
 impl Marks {
-    /// Succeeds if a majority has stored the mark of this holder. Otherwise, or if the future is dropped, the mark is taken back.
-    pub(crate) async fn store(self, life: Duration) -> Result<(), LockError> {
+    /// Succeeds if a majority has stored the mark of this holder within its lease. Otherwise, or if the future is dropped, the mark is
+    /// taken back.
+    pub(crate) async fn store(
+        self,
+        life: Duration,
+        check_lease: impl FnOnce() -> Result<(), LockError>,
+    ) -> Result<(), LockError> {
         let mut unconfirmed = Unconfirmed(Some(self.clone()));
         let (token, cleared) = (self.token, self.cleared);
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
@@ -78,6 +86,7 @@ impl Marks {
             None if is_stored(replies) => Ok(()),
             None => Err(self.not_stored(replies)),
         })?;
+        check_lease()?;
         unconfirmed.0 = None;
         Ok(())
     }
