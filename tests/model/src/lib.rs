@@ -5,7 +5,7 @@
 //! possible: the scripts on a node (`node.rs`) and the behavior of a client (`client.rs`).
 //!
 //! Another model, [`records`], checks the records that jobs with `every` and `tick` leave on the nodes. A third one,
-//! [`results`], checks `remember`.
+//! [`results`], checks `remember`, and [`marks`] checks its point of no return.
 //!
 //! # What can happen
 //!
@@ -64,6 +64,7 @@ mod votes;
 
 pub mod check;
 mod client;
+pub mod marks;
 mod model;
 mod node;
 mod protocol;

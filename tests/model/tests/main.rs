@@ -5,6 +5,7 @@ mod crash;
 mod fence_blocks;
 mod fences;
 mod handover;
+mod marks;
 mod records;
 mod renewal;
 mod resize;
