@@ -36,6 +36,18 @@ pub(super) enum Situation {
     ResultCleared,
     /// A call with `remember` was dropped.
     HungUp,
+    /// A body got `Ok` at its point of no return.
+    Passed,
+    InDoubt,
+    /// Too few nodes confirmed a mark.
+    MarkUnconfirmed,
+    /// A body stopped waiting for its mark.
+    MarkCancelled,
+    LostBeforePoint,
+    /// A body reached its end after its point of no return, although its lock was lost.
+    LostAfterPoint,
+    /// An operator saw a key in doubt.
+    DoubtSeen,
 }
 
 impl Situation {
@@ -49,6 +61,18 @@ impl Situation {
         Self::ResultRepeated,
         Self::ResultCleared,
         Self::HungUp,
+    ];
+
+    const OF_MARKS: [Self; 9] = [
+        Self::Passed,
+        Self::InDoubt,
+        Self::MarkUnconfirmed,
+        Self::MarkCancelled,
+        Self::LostBeforePoint,
+        Self::LostAfterPoint,
+        Self::DoubtSeen,
+        Self::FreshResult,
+        Self::ResultCleared,
     ];
 
     const ALL: [Self; 13] = [
@@ -93,6 +117,10 @@ impl Coverage {
 
     pub(super) fn assert_results(&self) {
         self.assert_has(&Situation::OF_RESULTS);
+    }
+
+    pub(super) fn assert_marks(&self) {
+        self.assert_has(&Situation::OF_MARKS);
     }
 
     fn assert_has(&self, situations: &[Situation]) {

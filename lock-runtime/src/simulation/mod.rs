@@ -12,6 +12,7 @@ mod client;
 mod clock;
 mod coverage;
 mod jobs;
+mod marks;
 mod network;
 mod node;
 mod recorder;
@@ -172,6 +173,32 @@ fn a_refusal_that_frees_the_lock_is_detected() {
         seeds,
         "although no lock was lost",
     );
+}
+
+#[cfg(feature = "remember")]
+#[test]
+fn no_schedule_passes_a_point_of_no_return_twice() {
+    let (first, seeds) = (scenario::MARKS, seeds_from_env().unwrap_or(0..30));
+    let is_range = seeds.end - seeds.start > 1;
+    let (coverage, failed) = run_all(&(first + seeds.start..first + seeds.end));
+    println!("{coverage:?}");
+    assert_none_failed(&failed, if is_range { PRINTED_LINES } else { usize::MAX });
+    if is_range {
+        coverage.assert_marks();
+    }
+}
+
+#[cfg(feature = "remember")]
+#[test]
+fn wrong_marks_are_detected() {
+    for (mutant, expected) in [
+        (Mutant::MarksReplaceOthers, "twice"),
+        (Mutant::RefusedMarksAreConfirmed, "twice"),
+        (Mutant::DeletionsIgnoreTheToken, "twice"),
+        (Mutant::DeletionsIgnoreTheToken, "nor a doubt"),
+    ] {
+        assert_detected(mutant, scenario::MARKS..scenario::MARKS + 100, expected);
+    }
 }
 
 #[test]

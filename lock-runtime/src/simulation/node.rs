@@ -105,6 +105,10 @@ impl SimulatedNode {
                 self.check_vote(incarnation)?;
                 Ok(answer)
             }
+            Answer::Granted { .. } if matches!(request.action, Action::Mark { .. }) => {
+                self.check_vote(incarnation)?;
+                Ok(answer)
+            }
             Answer::Released { .. }
                 if matches!(
                     request.action,
@@ -218,10 +222,10 @@ impl Node for SimulatedNode {
     fn inspect(self: Arc<Self>, key: Arc<str>, _: Deadline) -> Pending<KeyState> {
         Box::pin(async move {
             self.connect().await?;
-            Ok(KeyState {
-                holder: self.ask_holder(ServerRequest::Holder(key)).await?,
-                ..KeyState::default()
-            })
+            match self.ask(ServerRequest::Inspect(key)).await? {
+                ServerAnswer::State(state) => Ok(*state),
+                other => unexpected(&other),
+            }
         })
     }
 

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use super::marks::Marks;
 use super::scenario::{ALL_NODES_VOTE, Scenario};
 use crate::node::KeptResult;
 
@@ -47,8 +48,9 @@ pub(super) struct History {
     /// When the last clearing that succeeded had begun.
     pub(super) cleared_at: u64,
     pub(super) was_forced: bool,
+    pub(super) marks: Marks,
     /// The tokens of all clearings that reached a node.
-    clearings: BTreeSet<u64>,
+    pub(super) clearings: BTreeSet<u64>,
     /// By token and node: when the node first confirmed the result.
     confirmed: Times,
     /// The same, and also when the node got the result as a chosen one, which it must not refuse.
@@ -86,6 +88,12 @@ impl History {
         };
         if let Some(wrong) = self.returned.iter().find(|returned| !is_true(returned)) {
             return Some(format!("has a result without a success: {wrong:?}"));
+        }
+        if let Some(fault) = self.second_pass(scenario) {
+            return Some(fault);
+        }
+        if let Some(fault) = self.hidden_pass() {
+            return Some(fault);
         }
         if self.loses_too_much(scenario) {
             return None;
@@ -144,7 +152,7 @@ impl History {
         Some(format!("returns a cleared result: {back:?}"))
     }
 
-    fn loses_too_much(&self, scenario: &Scenario) -> bool {
+    pub(super) fn loses_too_much(&self, scenario: &Scenario) -> bool {
         scenario
             .incarnations
             .iter()

@@ -40,6 +40,9 @@ pub(super) const MOVING_LOCKS: u64 = 4_000_000;
 /// The TTL in those worlds.
 pub(super) const MOVING_TTL: u64 = 150;
 
+/// From this seed on, the worlds are like those of [`RESULTS`], and most bodies have a point of no return.
+pub(super) const MARKS: u64 = 5_000_000;
+
 /// A deliberate mistake in the nodes. The recorder has to detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
@@ -70,6 +73,12 @@ pub(super) enum Mutant {
     GrantsHideTheResult,
     /// A node confirms a clearing, and keeps the result.
     ClearingsDoNothing,
+    /// A node stores a mark even if it has another one.
+    MarksReplaceOthers,
+    /// A node confirms a mark that it has refused. So a body passes with its mark on a minority.
+    RefusedMarksAreConfirmed,
+    /// A body that takes its mark back deletes any mark.
+    DeletionsIgnoreTheToken,
 }
 
 /// A node between a start and the next crash.
@@ -126,7 +135,7 @@ impl Scenario {
         let mut rng = Rng::new(seed, 1);
         let nodes = if rng.one_in(3) { 5 } else { 3 };
         let clients = 2 + rng.index(2);
-        let keys = if seed >= MOVING_LOCKS {
+        let keys = if (MOVING_LOCKS..MARKS).contains(&seed) {
             3
         } else if seed >= RESULTS {
             12
@@ -230,7 +239,11 @@ impl Scenario {
     }
 
     pub(super) fn has_moving_locks(&self) -> bool {
-        self.seed >= MOVING_LOCKS
+        (MOVING_LOCKS..MARKS).contains(&self.seed)
+    }
+
+    pub(super) fn has_marks(&self) -> bool {
+        self.seed >= MARKS
     }
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {

@@ -12,15 +12,15 @@ use tokio::time::Instant;
 use super::clock::Clock;
 use super::scenario::{Mutant, Scenario};
 use crate::node::{
-    Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, MemoryNode, Node,
+    Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, KeyState, MemoryNode, Node,
     NodeError, Ownership, Pending, ReplyTo, Request, Token,
 };
 
 #[derive(Clone, Debug)]
 pub(super) enum ServerRequest {
     Lock(Arc<Request>),
-    Holder(Arc<str>),
-    /// Returns the holder too. The server then reports the next change.
+    Inspect(Arc<str>),
+    /// Returns the holder. The server then reports the next change.
     Watch(Subscription),
     Ping,
     ForceRelease(Arc<ForceReleaseRequest>),
@@ -40,7 +40,7 @@ impl ServerRequest {
                 Action::Mark { .. } => "mark",
                 Action::Unmark(_) => "unmark",
             },
-            Self::Holder(_) => "holder",
+            Self::Inspect(_) => "inspect",
             Self::Watch(_) => "watch",
             Self::Ping => "ping",
             Self::ForceRelease(_) => "force release",
@@ -63,6 +63,7 @@ pub(super) type AnswerResult = Result<ServerAnswer, NodeError>;
 pub(super) enum ServerAnswer {
     Lock(Answer),
     Holder(Option<Holder>),
+    State(Box<KeyState>),
     /// The last incarnation that had a vote, if the server still knows it.
     LastVote(Option<usize>),
     Done,
@@ -83,6 +84,7 @@ impl ServerAnswer {
             Self::Lock(Answer::NotOurs) => "not ours",
             Self::Holder(Some(_)) => "has a holder",
             Self::Holder(None) => "has no holder",
+            Self::State(_) => "state",
             Self::LastVote(_) => "last vote",
             Self::Done => "done",
         }
@@ -189,7 +191,7 @@ impl Server {
         }
         match request {
             ServerRequest::Lock(request) => self.lock(client, request).map(ServerAnswer::Lock),
-            ServerRequest::Holder(key) => self.holder(key).map(ServerAnswer::Holder),
+            ServerRequest::Inspect(key) => self.state(key).map(Box::new).map(ServerAnswer::State),
             ServerRequest::Watch(subscription) => {
                 self.subscriptions.insert(subscription.clone());
                 self.holder(&subscription.key).map(ServerAnswer::Holder)
@@ -269,9 +271,8 @@ impl Server {
                     record,
                 }
             }
-            Action::RaiseFence(_) | Action::Look | Action::Mark { .. } | Action::Unmark(_) => {
-                request.action.clone()
-            }
+            Action::Mark { .. } | Action::Unmark(_) => return self.mark(request),
+            Action::RaiseFence(_) | Action::Look => request.action.clone(),
         };
         // A server executes each request that arrives, even if the client has released the lock since. The memory node
         // would reject such a request, so the request gets a new `Ownership`.
@@ -296,6 +297,28 @@ impl Server {
         // A server reports each write, even a renewal.
         self.changed = Some(Arc::clone(key));
         Ok(answer)
+    }
+
+    /// Stores or deletes a mark. That changes no lock.
+    fn mark(&self, request: &Request) -> Result<Answer, NodeError> {
+        let mut action = request.action.clone();
+        match &mut action {
+            Action::Mark { cleared, .. } if self.scenario.has(Mutant::MarksReplaceOthers) => {
+                *cleared = u64::MAX;
+            }
+            Action::Unmark(tokens) if self.scenario.has(Mutant::DeletionsIgnoreTheToken) => {
+                *tokens = 0..=u64::MAX;
+            }
+            _ => {}
+        }
+        match self.ask_memory(&Request::new(&request.owner, action, no_wait()))? {
+            Answer::Marked(_) | Answer::NotOurs
+                if self.scenario.has(Mutant::RefusedMarksAreConfirmed) =>
+            {
+                Ok(Answer::granted(0))
+            }
+            answer => Ok(answer),
+        }
     }
 
     /// Changes the answer as a mutant of results does.
@@ -361,9 +384,12 @@ impl Server {
         answer.try_recv().expect("a memory node answers at once")
     }
 
+    fn state(&self, key: &Arc<str>) -> Result<KeyState, NodeError> {
+        completed(Arc::clone(&self.memory).inspect(Arc::clone(key), no_wait()))
+    }
+
     fn holder(&self, key: &Arc<str>) -> Result<Option<Holder>, NodeError> {
-        let state = Arc::clone(&self.memory).inspect(Arc::clone(key), no_wait());
-        Ok(completed(state)?.holder)
+        Ok(self.state(key)?.holder)
     }
 
     fn force_release(&self, request: ForceReleaseRequest) -> Result<Option<Holder>, NodeError> {

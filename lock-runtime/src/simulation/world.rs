@@ -182,6 +182,14 @@ impl World {
                 .coverage
                 .add(Situation::ResultRepeated, is_repeated.into());
         }
+        if let ServerRequest::Lock(request) = request
+            && let Action::Mark { token, .. } = request.action
+            && matches!(answer, Ok(ServerAnswer::Lock(Answer::Granted { .. })))
+        {
+            let history = recorder.results.entry(Arc::clone(&request.owner.key));
+            let stored = &mut history.or_default().marks.stored;
+            stored.entry(token).or_default().insert(node);
+        }
         if server.take_informed()
             && votes
             && let Some(token) = request.token()

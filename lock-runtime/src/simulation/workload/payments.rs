@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Worker;
+use super::no_return::Point;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
 use crate::simulation::coverage::Situation;
@@ -22,6 +23,7 @@ struct Plan {
     takes: Duration,
     succeeds: bool,
     stops_on_cancel: bool,
+    point: Option<Point>,
 }
 
 impl Worker {
@@ -46,10 +48,12 @@ impl Worker {
         let request = self.manager.lock(&key).ttl(ttl).wait(self.up_to(300));
         let request = request.extend(self.rng.one_in(2)).on_lost(on_lost);
         let longest = if self.rng.one_in(2) { 250 } else { 20 };
+        let point = self.plan_point();
         let plan = Plan {
             takes: self.up_to(longest),
             succeeds: !self.rng.one_in(5),
-            stops_on_cancel: self.rng.one_in(3),
+            stops_on_cancel: self.rng.one_in(3) && point.is_none(),
+            point,
         };
         match self.rng.index(40) {
             0 => {
@@ -85,18 +89,21 @@ impl Worker {
             takes: Duration::from_millis(self.rng.between(4 * MOVING_TTL, 7 * MOVING_TTL)),
             succeeds: true,
             stops_on_cancel: true,
+            point: None,
         };
         drop(self.pay(key, request, plan).await);
     }
 
-    /// Nothing fails any more, so each caller has to get a result.
+    /// Nothing fails any more, so each caller has to get a result, or run its body.
     pub(super) async fn pay_after_faults(&mut self) {
-        let plan = Plan {
-            takes: Duration::ZERO,
-            succeeds: true,
-            stops_on_cancel: false,
-        };
+        self.look_for_doubts().await;
         for _ in 0..4 {
+            let plan = Plan {
+                takes: Duration::ZERO,
+                succeeds: true,
+                stops_on_cancel: false,
+                point: self.plan_point(),
+            };
             let key = format!("key-{}", self.random_key());
             let request = self
                 .manager
@@ -129,7 +136,14 @@ impl Worker {
                 history.bodies.push(body);
                 history.bodies.len() - 1
             });
+            if let Some(point) = plan.point
+                && !point.pass(&shared, &name, id, &lease).await
+            {
+                return Err(());
+            }
             sleep(plan.takes).await;
+            let is_lost = plan.point.is_some() && lease.is_lost();
+            count(&shared, Situation::LostAfterPoint, is_lost);
             let left = u64::try_from(lease.remaining().as_millis()).expect("a short lease");
             record(&shared, &name, |history| {
                 history.bodies[id].has_succeeded = plan.succeeds;
@@ -140,7 +154,8 @@ impl Worker {
             plan.succeeds.then_some(id).ok_or(())
         };
         let unconfirmed = self.manager.stats().results_unconfirmed;
-        let request = request.remember(LIFE);
+        // The body only sees its fencing token with `fenced`.
+        let request = request.fenced(plan.point.is_some()).remember(LIFE);
         let outcome = if plan.stops_on_cancel {
             Box::pin(request.stop_on_cancel().run(body)).await?
         } else {
@@ -170,15 +185,16 @@ impl Worker {
     }
 
     fn count(&self, situation: Situation, has_happened: bool) {
-        self.shared
-            .network()
-            .recorder
-            .coverage
-            .add(situation, has_happened.into());
+        count(&self.shared, situation, has_happened);
     }
 }
 
-fn record<T>(shared: &Shared, key: &str, change: impl FnOnce(&mut History) -> T) -> T {
+pub(super) fn count(shared: &Shared, situation: Situation, has_happened: bool) {
+    let coverage = &mut shared.network().recorder.coverage;
+    coverage.add(situation, has_happened.into());
+}
+
+pub(super) fn record<T>(shared: &Shared, key: &str, change: impl FnOnce(&mut History) -> T) -> T {
     change(
         shared
             .network()

@@ -1,0 +1,59 @@
+//! Records the points of no return, and checks two promises for each key:
+//!
+//! - At most one body gets `Ok`. Each clearing allows one more.
+//! - After a body got `Ok`, an operator sees a result or a doubt, unless the key was cleared.
+//!
+//! The first promise allows a node to lose its data if all other nodes have the mark, and the result that deletes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::results::{BodyId, History};
+use super::scenario::Scenario;
+
+/// A body that got `Ok`.
+#[derive(Debug)]
+pub(super) struct Passed {
+    pub(super) body: BodyId,
+    pub(super) token: u64,
+}
+
+/// What has happened to the marks of one key.
+#[derive(Debug, Default)]
+pub(super) struct Marks {
+    pub(super) passed: Vec<Passed>,
+    /// By token: the nodes that have stored the mark.
+    pub(super) stored: BTreeMap<u64, BTreeSet<usize>>,
+    /// The last token that had passed when an operator saw neither a result nor a doubt.
+    pub(super) hidden: Option<u64>,
+}
+
+impl History {
+    pub(super) fn hidden_pass(&self) -> Option<String> {
+        let token = self.marks.hidden?;
+        (self.clearings.last() < Some(&token))
+            .then(|| format!("has neither a result nor a doubt, but token {token} has passed"))
+    }
+
+    pub(super) fn second_pass(&self, scenario: &Scenario) -> Option<String> {
+        let passed = &self.marks.passed;
+        let pair = passed.windows(2).find(|pair| {
+            let tokens = pair[0].token..pair[1].token;
+            let was_cleared = self.clearings.iter().any(|token| tokens.contains(token));
+            scenario.is_within_drift && !was_cleared && !self.loses_mark(&pair[0], scenario)
+        })?;
+        Some(format!("passes its point of no return twice: {pair:?}"))
+    }
+
+    fn loses_mark(&self, passed: &Passed, scenario: &Scenario) -> bool {
+        let body = &self.bodies[passed.body];
+        let stored = self.marks.stored.get(&passed.token);
+        let mut nodes = scenario.incarnations.iter().enumerate();
+        nodes.any(|(lost, incarnations)| {
+            let mut restarts = incarnations.iter().skip(1);
+            let others = stored.into_iter().flatten().filter(|node| **node != lost);
+            restarts.any(|restart| !restart.keeps_data && restart.from > body.began_at)
+                && (others.count() < scenario.nodes - 1
+                    || body.has_succeeded && self.loses_too_much(scenario))
+        })
+    }
+}

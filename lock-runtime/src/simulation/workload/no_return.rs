@@ -1,0 +1,96 @@
+//! The point of no return of a payment, and an operator who looks for its traces.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::Worker;
+use super::payments::{count, record};
+use crate::LockError;
+use crate::lease::Lease;
+use crate::simulation::coverage::Situation;
+use crate::simulation::marks::Passed;
+use crate::simulation::network::Shared;
+use crate::simulation::results::BodyId;
+use crate::simulation::scenario::{ALL_NODES_VOTE, MAX_TTL};
+
+/// When a body asks for its mark, and how long it waits.
+#[derive(Clone, Copy)]
+pub(super) struct Point {
+    after: Duration,
+    patience: Duration,
+}
+
+impl Point {
+    /// Returns whether the body may continue.
+    pub(super) async fn pass(
+        self,
+        shared: &Shared,
+        key: &str,
+        body: BodyId,
+        lease: &Lease,
+    ) -> bool {
+        sleep(self.after).await;
+        let situation = match timeout(self.patience, lease.point_of_no_return()).await {
+            Ok(Ok(())) => {
+                let token = lease.fence();
+                record(shared, key, |history| {
+                    history.marks.passed.push(Passed { body, token });
+                });
+                Situation::Passed
+            }
+            Ok(Err(LockError::InDoubt { .. })) => Situation::InDoubt,
+            Ok(Err(LockError::NoQuorum { .. })) => Situation::MarkUnconfirmed,
+            Ok(Err(LockError::Lost { .. })) => Situation::LostBeforePoint,
+            Ok(Err(error)) => {
+                let fault = format!("{key} has an unexpected error: {error}");
+                shared.network().recorder.faults.push(fault);
+                return false;
+            }
+            Err(_) => Situation::MarkCancelled,
+        };
+        count(shared, situation, true);
+        situation == Situation::Passed
+    }
+}
+
+impl Worker {
+    /// `None`: the body ends before that point. Other worlds draw no random number here.
+    pub(super) fn plan_point(&mut self) -> Option<Point> {
+        if !self.shared.scenario.has_marks() || self.rng.one_in(10) {
+            return None;
+        }
+        let longest = if self.rng.one_in(4) { 120 } else { 5 };
+        Some(Point {
+            after: self.up_to(longest),
+            patience: if self.rng.one_in(10) {
+                self.up_to(10)
+            } else {
+                Duration::from_millis(MAX_TTL)
+            },
+        })
+    }
+
+    /// Inspects each key with a body that has passed. Call this after the last fault.
+    pub(super) async fn look_for_doubts(&self) {
+        // A body that begins after the last fault could replace its mark by a result during the inspection.
+        let last = |key: &str| {
+            record(&self.shared, key, |history| {
+                let mut passed = history.marks.passed.iter();
+                let is_old = |last: &&Passed| history.bodies[last.body].began_at < ALL_NODES_VOTE;
+                passed.rfind(is_old).map(|passed| passed.token)
+            })
+        };
+        let keys = (0..self.shared.scenario.keys).map(|key| format!("key-{key}"));
+        let keys: Vec<_> = keys.filter_map(|key| Some((last(&key)?, key))).collect();
+        for (token, key) in keys {
+            let seen = self.manager.inspect(&key).await.expect("a valid key");
+            count(&self.shared, Situation::DoubtSeen, seen.doubt.is_some());
+            if seen.result.is_none() && seen.doubt.is_none() {
+                record(&self.shared, &key, |history| {
+                    history.marks.hidden = Some(token);
+                });
+            }
+        }
+    }
+}
