@@ -50,6 +50,7 @@ pub(crate) struct LeaseInner {
     ended: Notify,
     /// The transactions inside its function take turns.
     transactions: OnceLock<Arc<Semaphore>>,
+    pub(crate) turns_taken: AtomicUsize,
     pub(super) no_return: NoReturn,
 }
 
@@ -117,6 +118,7 @@ impl LeaseInner {
             function: AtomicWaker::new(),
             ended: Notify::new(),
             transactions: OnceLock::new(),
+            turns_taken: AtomicUsize::new(0),
             no_return: NoReturn::default(),
         });
         let renewal = inner.next_look(inner.options.ttl / 3);

@@ -2,8 +2,10 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -121,11 +123,6 @@ async fn claim<D: Database>(
     let LeaseInner {
         quorum, options, ..
     } = lease.inner();
-    // Without turns, the transactions under one lock would displace each other's claims.
-    let mut turns: Vec<OwnedSemaphorePermit> = Vec::new();
-    for outer in enclosing {
-        turns.extend(outer.inner().transactions().acquire_owned().await);
-    }
     let all = enclosing
         .iter()
         .map(|outer| outer.inner())
@@ -140,6 +137,10 @@ async fn claim<D: Database>(
         .min(LONGEST_WAIT)
         .saturating_add(options.ttl)
         .min(LONGEST_WAIT);
+    let mut turns = Vec::new();
+    for outer in enclosing {
+        turns.push(turn(lease.inner(), outer.inner(), patience).await?);
+    }
     let began = quorum.runtime.now();
     let left = || patience.saturating_sub(quorum.runtime.now().saturating_duration_since(began));
 
@@ -188,6 +189,33 @@ async fn claim<D: Database>(
     };
     let claimed = within(quorum, patience.saturating_add(TIME_TO_ANSWER), work).await;
     claimed.map_err(|error| explain(options.first_key(), Step::Begin, &error))?
+}
+
+/// Without turns, the transactions under one lock would displace each other's claims. The time begins again with each turn, so a
+/// long batch passes.
+async fn turn(
+    lease: &LeaseInner,
+    outer: &LeaseInner,
+    patience: Duration,
+) -> Result<OwnedSemaphorePermit, LockError> {
+    let mut turn = pin!(outer.transactions().acquire_owned());
+    loop {
+        let before = outer.turns_taken.load(Relaxed);
+        if let Ok(Ok(turn)) = within(&lease.quorum, patience, (&mut turn).map(Ok)).await {
+            outer.turns_taken.fetch_add(1, Relaxed);
+            return Ok(turn);
+        }
+        if outer.turns_taken.load(Relaxed) == before {
+            let reason = format!(
+                "another transaction under `{}` has not ended in {patience:.0?}; await them one after the other, or use a longer `wait`",
+                outer.options.name
+            );
+            return Err(LockError::RolledBack {
+                key: lease.options.first_key(),
+                reason: reason.into(),
+            });
+        }
+    }
 }
 
 fn new_owner(lease: &Lease) -> Result<LockOwner, DatabaseError> {

@@ -23,6 +23,8 @@ pub(super) enum Cause {
     Locked,
     NoTable,
     NoPermission,
+    /// The user, its password or the name of the database is wrong.
+    NoLogin,
     ReadOnly,
     /// An earlier statement of the transaction has failed.
     Aborted,
@@ -50,6 +52,7 @@ impl Cause {
             "55P03" => Self::Locked,
             "42P01" => Self::NoTable,
             "42501" => Self::NoPermission,
+            "28000" | "28P01" | "3D000" => Self::NoLogin,
             "25006" => Self::ReadOnly,
             "25P02" => Self::Aborted,
             "25P03" | "25P04" | "40003" => Self::Down,
@@ -74,6 +77,8 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
         (Cause::ReadOnly, Step::Begin) => LockError::DatabaseDown { key, reason: fix("connect to the primary, with a user that may write") },
         (Cause::Down, Step::Commit) => LockError::CommitUnknown { key, reason: fix("look in the database before you repeat the work") },
         (Cause::Down | Cause::Contention | Cause::Locked, _) => LockError::RolledBack { key, reason: fix("call the function again") },
+        (Cause::NoTable | Cause::NoPermission, Step::End) => refused(key, fix("if the function changes its `search_path` or its role, restore that before it returns")),
+        (Cause::NoLogin, _) => refused(key, fix("check the URL of the pool")),
         (Cause::NoTable, _) => refused(key, fix("call `transaction::create_table` at startup, or put `transaction::CREATE_TABLE` into a migration")),
         (Cause::NoPermission, _) => refused(key, fix("run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user")),
         (Cause::Aborted, _) => refused(key, "the function has ignored a failed statement; return its error, or run it in a savepoint".into()),

@@ -30,6 +30,10 @@ pub async fn create_table(database: &impl Database) -> Result<(), DatabaseError>
         };
         match created {
             Err(error) if Cause::of(&error) == Cause::Locked => {}
+            Err(mut error) if Cause::of(&error) == Cause::NoPermission => {
+                error.message.push_str("; put `transaction::CREATE_TABLE` into a migration, and run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user");
+                return Err(error);
+            }
             created => return created,
         }
     }

@@ -3,8 +3,9 @@
 use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
-use lock_tests::logs;
+use lock_tests::{DEADLINE, logs};
 use sqlx::Connection;
+use tokio::sync::Notify;
 
 struct Bank {
     db: PgPool,
@@ -148,4 +149,39 @@ async fn a_locked_row_is_an_error_even_for_a_job_that_skips() {
     let error = lock_error(alone().scope(job(&db)).await);
     assert!(!error.is_busy(), "{error}");
     assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_changed_search_path_and_a_wrong_user_name_their_own_fix() {
+    let (postgres, db) = start().await;
+    let error = failure(&db, "SET LOCAL search_path = tenant").await;
+    assert!(error.to_string().contains("search_path"), "{error}");
+    let nobody = PgPool::connect_lazy(&postgres.url().replace("tests@", "nobody@")).unwrap();
+    let error = failure(&nobody, "SELECT 1").await;
+    assert!(error.to_string().contains("check the URL"), "{error}");
+    postgres.query("CREATE USER guest; DROP TABLE lock_claims_v1");
+    let guest = connect(&postgres.url().replace("tests@", "guest@"), 1).await;
+    let error = create_table(&guest).await.unwrap_err();
+    assert!(error.to_string().contains("migration"), "{error}");
+}
+
+/// `buffer_unordered` leaves such futures, while the body of its loop runs.
+#[tokio::test]
+async fn a_transaction_that_is_not_polled_does_not_block_the_next_one_forever() {
+    #[distributed_lock(key = "item:{item}", ttl = "1s", database = db, transaction = _tx)]
+    async fn work(db: &PgPool, item: u32, begun: &Notify) -> Result<(), Error> {
+        begun.notify_one();
+        std::future::pending().await
+    }
+    let ((_postgres, db), locks, begun) = (start().await, alone(), Notify::new());
+    let batch = locks.lock("batch").name("batch").ttl(TTL).run(|_| async {
+        let mut first = Box::pin(work(&db, 1, &begun));
+        tokio::select! {
+            ended = &mut first => panic!("{ended:?}"),
+            () = begun.notified() => {}
+        }
+        tokio::time::timeout(DEADLINE, work(&db, 2, &begun)).await
+    });
+    let error = lock_error(locks.scope(batch).await.unwrap().unwrap());
+    assert!(error.to_string().contains("under `batch`"), "{error}");
 }

@@ -9,6 +9,15 @@ pub(crate) struct Pooled {
     is_open: bool,
 }
 
+/// The function only gets a `&Client`. So it cannot call `transaction()`, whose commit would end ours without a receipt.
+impl std::ops::Deref for Pooled {
+    type Target = tokio_postgres::Client;
+
+    fn deref(&self) -> &Self::Target {
+        self.client.as_ref().expect("only `drop` takes it")
+    }
+}
+
 impl Database for Db {
     type Session = Pooled;
 
@@ -23,14 +32,14 @@ impl Database for Db {
 }
 
 impl Session for Pooled {
-    type Connection = tokio_postgres::Client;
+    type Connection = Self;
 
     fn dialect(&self) -> Dialect {
         Dialect::Postgres
     }
 
-    fn connection(&mut self) -> &mut Self::Connection {
-        self.client.as_mut().expect("only `drop` takes it")
+    fn connection(&mut self) -> &mut Self {
+        self
     }
 
     async fn query(
@@ -42,14 +51,14 @@ impl Session for Pooled {
             .iter()
             .map(|bytes| (bytes as &(dyn ToSql + Sync), Type::BYTEA));
         let typed: Vec<_> = typed.collect();
-        let rows = self.connection().query_typed(sql, &typed).await;
+        let rows = self.query_typed(sql, &typed).await;
         let first = rows.and_then(|rows| rows.first().map(|row| row.try_get(0)).transpose());
         first.map_err(|error| convert(&error))
     }
 
     async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
         self.is_open = true;
-        let begun = self.connection().batch_execute(sql).await;
+        let begun = self.batch_execute(sql).await;
         begun.map_err(|error| convert(&error))
     }
 
@@ -64,7 +73,7 @@ impl Session for Pooled {
 
 impl Pooled {
     async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
-        let ended = self.connection().batch_execute(sql).await;
+        let ended = self.batch_execute(sql).await;
         self.is_open = ended.is_err();
         ended.map_err(|error| convert(&error))
     }
