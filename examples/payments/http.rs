@@ -2,30 +2,28 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
-use tokio::sync::watch;
 
-use crate::metrics;
 use crate::shop::{CheckoutError, Order, Receipt, Shop};
+use crate::{lock_only, metrics, store};
 
 const MAX_KEY_LENGTH: usize = 255;
 
 #[derive(Clone)]
 pub(crate) struct AppState {
     pub(crate) shop: Arc<Shop>,
-    /// Whether the service has got a signal to stop. Each open request holds a receiver.
-    pub(crate) is_stopping: watch::Sender<bool>,
+    pub(crate) is_lock_only: bool,
 }
 
 pub(crate) fn routes(state: AppState, prometheus: PrometheusHandle) -> Router {
-    // These routes work during a shutdown too. They need neither the lock servers nor the database.
+    // These routes need neither the lock servers nor the database.
     let monitoring = Router::new()
         .route("/live", get(live))
         .route("/metrics", get(metrics_page))
@@ -35,25 +33,8 @@ pub(crate) fn routes(state: AppState, prometheus: PrometheusHandle) -> Router {
         .route("/v1/products/{id}", get(product))
         .route_layer(from_fn(metrics::record_request))
         .route("/ready", get(ready))
-        .route_layer(from_fn_with_state(state.clone(), reject_during_shutdown))
         .with_state(state)
         .merge(monitoring)
-}
-
-async fn reject_during_shutdown(
-    State(state): State<AppState>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let is_stopping = state.is_stopping.subscribe();
-    if *is_stopping.borrow() {
-        return (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "this service is stopping\n",
-        )
-            .into_response();
-    }
-    next.run(request).await
 }
 
 #[derive(Serialize)]
@@ -68,6 +49,10 @@ async fn checkout(
     Json(order): Json<Order>,
 ) -> Result<Json<Receipt>, Response> {
     let receipt = match idempotency_key(&headers) {
+        Ok(Some(key)) if state.is_lock_only => {
+            lock_only::checkout_once(state.shop, key, order).await
+        }
+        Ok(None) if state.is_lock_only => lock_only::checkout(state.shop, order).await,
         Ok(Some(key)) => state.shop.checkout_once(key, order).await,
         Ok(None) => state.shop.checkout(order).await,
         Err(message) => return Err((StatusCode::BAD_REQUEST, message).into_response()),
@@ -93,9 +78,8 @@ async fn product(
     State(state): State<AppState>,
     Path(id): Path<i64>,
 ) -> Result<Json<Product>, CheckoutError> {
-    let store = &state.shop.store;
-    let stock = store.stock(id).await?.ok_or(CheckoutError::NoSuchProduct)?;
-    let sold = store.sold(id).await?;
+    let found = store::stock_and_sold(&state.shop.pool, id).await?;
+    let (stock, sold) = found.ok_or(CheckoutError::NoSuchProduct)?;
     Ok(Json(Product { stock, sold }))
 }
 
@@ -125,6 +109,7 @@ impl IntoResponse for CheckoutError {
         match self {
             Self::NoSuchProduct => (StatusCode::NOT_FOUND, "no such product\n").into_response(),
             Self::SoldOut => (StatusCode::CONFLICT, "sold out\n").into_response(),
+            // The feature `axum` gives the status of `LockError::http_status`, and `Retry-After`.
             Self::Lock(error) => error.into_response(),
             Self::Database(error) => {
                 tracing::error!(%error, "a database query failed");

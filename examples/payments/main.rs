@@ -1,10 +1,11 @@
-//! A web service that sells products. Each product has its own lock, so the stock stays right without a transaction.
+//! A web service that sells products. Each sale is one transaction with its receipt, under the lock of its product.
 //!
 //! Run it with `cargo run --example payments --features payments`. It needs no Redis and no database server.
 //!
 //! To start from it, copy this folder into a new project. `examples/README.md` lists the crates that it needs.
 
 mod http;
+mod lock_only;
 mod metrics;
 mod shop;
 mod store;
@@ -12,7 +13,6 @@ mod store;
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +21,15 @@ use lexopt::prelude::*;
 use lock_runtime::LockManager;
 use tokio::net::TcpListener;
 use tokio::signal;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use http::AppState;
 use shop::Shop;
-use store::Store;
+use store::Database;
 
 const HELP: &str = "\
-A web service that sells product 9921. Start several on one database. The locks keep the stock right.
+A web service that sells product 9921. Start several on one database. Each sale is one transaction.
 
 Usage: payments [OPTIONS]
        LOCK_NODES=redis://…,redis://… payments [OPTIONS]
@@ -39,6 +38,7 @@ Usage: payments [OPTIONS]
   --stock N         the stock in a new database [default: 50]
 
   --database PATH   the SQLite file, created if missing [default: payments.db]
+  --lock-only       no transaction, to test the lock alone
   --help            show this text
 
 POST /v1/checkout {\"product_id\": 9921, \"user_id\": 7}
@@ -48,8 +48,8 @@ POST /v1/checkout {\"product_id\": 9921, \"user_id\": 7}
   - 409: sold out
   - 422: this user has sent the Idempotency-Key with another order
   - 429: the lock is busy, try again after the time in Retry-After
-  - 500: the lock was lost during the sale, which may be complete or not
-  - 503: too few lock servers answer, or they have no room for a new receipt
+  - 500: the sale may be complete or not, so retry with the same Idempotency-Key
+  - 503: the lock servers or the database are not available, and nothing was sold
 
 With the header Idempotency-Key, a retry within 24 hours gets the first receipt, and nothing more is sold.
 
@@ -64,8 +64,8 @@ Environment variables:
   - LOCK_NODES=redis://… lists the Redis servers for the locks. Without it, the locks only work in this process.
   - LOCK_PREFIX, LOCK_HOLDER, LOCK_NODE_TIMEOUT_MS, LOCK_MAX_TTL: see LockManager::from_env.
 
-Standard output has one line, 'listening on 127.0.0.1:8081'. On SIGTERM or Ctrl-C, the service finishes its open requests,
-answers new ones with 503, and releases its locks. It stops within 23 seconds.
+Standard output has one line, 'listening on 127.0.0.1:8081'. On SIGTERM or Ctrl-C, the service stops listening,
+finishes its open requests, and releases its locks. It stops within 23 seconds.
 ";
 
 /// The time limit for open requests, and then for checkouts that are still running.
@@ -110,6 +110,7 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
         listen,
         stock,
         database,
+        is_lock_only,
     } = options;
     let prometheus = metrics::install()?;
     tokio::spawn(metrics::run_upkeep(prometheus.clone()));
@@ -117,11 +118,11 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
         LockManager::from_env()?
     } else {
         tracing::warn!(
-            "LOCK_NODES is not set: run only one process on this database, or it sells too much"
+            "LOCK_NODES is not set: run only one process on this database, or sales interrupt each other"
         );
         LockManager::in_memory()
     };
-    let store = open_store(&database, stock)
+    let pool = store::open(database, stock)
         .await
         .map_err(|error| format!("the database cannot be used: {error}"))?;
     let stop_signal = stop_signal()?;
@@ -130,35 +131,30 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
         .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
     writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
 
-    let shop = Arc::new(Shop { locks, store });
-    let is_stopping = watch::Sender::new(false);
+    let shop = Arc::new(Shop { locks, pool });
     let state = AppState {
         shop: Arc::clone(&shop),
-        is_stopping: is_stopping.clone(),
+        is_lock_only,
     };
-    let checkouts_done = CancellationToken::new();
+    let (stop_serving, stopping) = oneshot::channel();
     let serving = axum::serve(listener, http::routes(state, prometheus))
-        .with_graceful_shutdown(checkouts_done.clone().cancelled_owned());
-    let stopping = async {
+        .with_graceful_shutdown(async { stopping.await.unwrap_or_default() });
+    let grace_is_over = async {
         stop_signal.await;
-        let end = Instant::now() + 2 * GRACE;
-        // New requests get 503 from now on. Open ones may still wait for their locks.
-        is_stopping.send_replace(true);
-        let _ = timeout(GRACE, is_stopping.closed()).await;
-        // This also waits for checkouts whose clients have disconnected.
-        let stopped = shop.locks.shutdown(GRACE).await.stopped;
-        if stopped > 0 {
-            tracing::error!("{stopped} checkouts were stopped before they ended");
-        }
-        checkouts_done.cancel();
-        // An idle client must not keep the process alive.
-        sleep_until(end).await;
+        let _ = stop_serving.send(());
+        sleep(GRACE).await;
     };
+    // The web server stops first, because its open requests may still wait for their locks.
     tokio::select! {
         served = serving => served?,
-        () = stopping => tracing::warn!("some requests were not answered"),
+        () = grace_is_over => tracing::warn!("some requests were not answered in time"),
     }
-    if timeout(CLOSE_TIMEOUT, shop.store.close()).await.is_err() {
+    // This waits for checkouts whose clients have disconnected.
+    let stopped = shop.locks.shutdown(GRACE).await.stopped;
+    if stopped > 0 {
+        tracing::error!("{stopped} checkouts were stopped before they ended");
+    }
+    if timeout(CLOSE_TIMEOUT, shop.pool.close()).await.is_err() {
         tracing::warn!("the database did not answer before the process stopped");
     }
     Ok(())
@@ -183,36 +179,25 @@ fn stop_signal() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-async fn open_store(database: &Database, stock: u32) -> sqlx::Result<Store> {
-    let store = match database {
-        Database::File(path) => Store::sqlite(path).await?,
-        Database::Postgres(url) => Store::postgres(url).await?,
-    };
-    store.set_up(stock).await?;
-    Ok(store)
-}
-
 /// The command line and the environment.
 struct Options {
     listen: SocketAddr,
     stock: u32,
     database: Database,
-}
-
-enum Database {
-    File(PathBuf),
-    Postgres(String),
+    is_lock_only: bool,
 }
 
 impl Options {
     fn parse(mut parser: lexopt::Parser) -> Result<Option<Self>, lexopt::Error> {
         let (mut listen, mut stock, mut file) =
             (SocketAddr::from(([127, 0, 0, 1], 8081)), 50, None);
+        let mut is_lock_only = false;
         while let Some(argument) = parser.next()? {
             match argument {
                 Long("listen") => listen = parser.value()?.parse()?,
                 Long("stock") => stock = parser.value()?.parse()?,
                 Long("database") => file = Some(parser.value()?.into()),
+                Long("lock-only") => is_lock_only = true,
                 Long("help") => return Ok(None),
                 other => return Err(other.unexpected()),
             }
@@ -232,6 +217,7 @@ impl Options {
             listen,
             stock,
             database,
+            is_lock_only,
         }))
     }
 }

@@ -1,24 +1,23 @@
-//! Sells a product: reads the stock, waits, and writes the new stock. The lock keeps other processes out meanwhile.
+//! Sells a product. The lock lets one sale of a product run at a time. The transaction commits all of a sale, or nothing.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use sqlx::{AnyConnection, AnyPool};
 
-use crate::store::Store;
+use crate::store;
 
 pub(crate) struct Shop {
     pub(crate) locks: LockManager,
-    pub(crate) store: Store,
+    pub(crate) pool: AnyPool,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Order {
-    product_id: i64,
+    pub(crate) product_id: i64,
     /// A real service takes the customer from its authentication.
-    user_id: i64,
+    pub(crate) user_id: i64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,15 +37,40 @@ pub(crate) enum CheckoutError {
 }
 
 impl Shop {
-    /// Sells one piece for each idempotency key. A retry gets the first receipt.
+    /// Sells one piece. A sale that has begun is completed, even if the client disconnects.
+    #[distributed_lock(
+        key = "product:{order.product_id}",
+        ttl = "5s",
+        wait = "2s",
+        on_cancel = finish,
+        database = self.pool,
+        transaction = tx,
+        manager = self.locks
+    )]
+    pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Receipt, CheckoutError> {
+        let receipt = prepare(tx, &order).await?;
+        book(tx, receipt).await
+    }
+
+    /// Sells one piece for each idempotency key. The receipt is committed with the sale, and a retry gets it.
     ///
-    /// The customer is a part of the lock's key, so that no customer gets the receipt of another one.
+    /// The customer is a part of the key, so that no customer gets the receipt of another one. The second attribute is the
+    /// lock of `checkout`. It encloses the first one, so it is held until the commit.
     #[distributed_lock(
         key = "checkout:{order.user_id}:{idempotency_key}",
         ttl = "5s",
         wait = "3s",
         remember = "24h",
         request = &order,
+        database = self.pool,
+        transaction = tx,
+        manager = self.locks
+    )]
+    #[distributed_lock(
+        key = "product:{order.product_id}",
+        ttl = "5s",
+        wait = "2s",
+        name = "payments::shop::checkout",
         manager = self.locks
     )]
     pub(crate) async fn checkout_once(
@@ -54,39 +78,34 @@ impl Shop {
         idempotency_key: String,
         order: Order,
     ) -> Result<Receipt, CheckoutError> {
-        self.checkout(order).await
+        let receipt = prepare(tx, &order).await?;
+        book(tx, receipt).await
     }
+}
 
-    /// Sells one piece. A sale that has begun is completed, even if the client disconnects.
-    ///
-    /// There is no transaction and no row lock, so only the distributed lock prevents double sales. The pause stands
-    /// for a call to a payment provider. If all your data is in one database, use a transaction instead.
-    #[distributed_lock(
-        key = "product:{order.product_id}",
-        ttl = "5s",
-        wait = "2s",
-        on_cancel = finish,
-        manager = self.locks
-    )]
-    pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Receipt, CheckoutError> {
-        let (product_id, user_id) = (order.product_id, order.user_id);
-        let stock = self.store.stock(product_id).await?;
-        let stock = stock.ok_or(CheckoutError::NoSuchProduct)?;
-        if stock <= 0 {
-            return Err(CheckoutError::SoldOut);
-        }
-        sleep(Duration::from_millis(20)).await;
-        let remaining = stock - 1;
-        self.store.write_stock(product_id, remaining).await?;
-        self.store
-            .write_sale(product_id, user_id, remaining)
-            .await?;
-        Ok(Receipt {
-            product_id,
-            user_id,
-            stock: remaining,
-        })
+/// Checks the stock, and writes nothing.
+pub(crate) async fn prepare(
+    db: &mut AnyConnection,
+    order: &Order,
+) -> Result<Receipt, CheckoutError> {
+    match store::stock(db, order.product_id).await? {
+        None => Err(CheckoutError::NoSuchProduct),
+        Some(..=0) => Err(CheckoutError::SoldOut),
+        Some(stock) => Ok(Receipt {
+            product_id: order.product_id,
+            user_id: order.user_id,
+            stock: stock - 1,
+        }),
     }
+}
+
+pub(crate) async fn book(
+    db: &mut AnyConnection,
+    receipt: Receipt,
+) -> Result<Receipt, CheckoutError> {
+    store::write_stock(db, receipt.product_id, receipt.stock).await?;
+    store::write_sale(db, receipt.product_id, receipt.user_id, receipt.stock).await?;
+    Ok(receipt)
 }
 
 impl From<LockError> for CheckoutError {

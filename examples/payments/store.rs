@@ -1,11 +1,12 @@
-//! The database, which has the stock and the sales.
+//! The database, which has the stock, the sales and the receipts.
 
-use std::path::Path;
+use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use lock_runtime::assert_held;
-use sqlx::AnyPool;
+use lock_runtime::{assert_held, transaction};
 use sqlx::any::{AnyPoolOptions, install_default_drivers};
+use sqlx::{AnyConnection, AnyPool};
 use tokio::time::sleep;
 use url::Url;
 
@@ -14,117 +15,113 @@ const PRODUCT: i64 = 9921;
 /// If two processes create the tables at the same time, one of them fails and has to retry.
 const SET_UP_ATTEMPTS: u32 = 10;
 
-pub(crate) struct Store {
-    pool: AnyPool,
+pub(crate) enum Database {
+    File(PathBuf),
+    Postgres(String),
 }
 
-impl Store {
-    /// Opens a file, and creates it if it is missing.
-    pub(crate) async fn sqlite(path: &Path) -> sqlx::Result<Self> {
-        // The URL escapes special characters in the path.
-        let path = std::path::absolute(path)?;
-        let file = Url::from_file_path(&path).map_err(|()| {
-            sqlx::Error::Configuration("the path of the database is invalid".into())
-        })?;
-        tracing::info!("using SQLite in {}", path.display());
-        Self::connect(&format!("sqlite://{}?mode=rwc", file.path())).await
-    }
-
-    pub(crate) async fn postgres(url: &str) -> sqlx::Result<Self> {
-        tracing::info!("using PostgreSQL from DATABASE_URL");
-        Self::connect(url).await
-    }
-
-    async fn connect(url: &str) -> sqlx::Result<Self> {
-        install_default_drivers();
-        let pool = AnyPoolOptions::new()
-            .acquire_timeout(Duration::from_secs(5))
-            .connect(url)
-            .await?;
-        Ok(Self { pool })
-    }
-
-    /// Creates the tables and the first product, unless they exist. Several processes may call this at the same time.
-    pub(crate) async fn set_up(&self, stock: u32) -> sqlx::Result<()> {
-        for _ in 1..SET_UP_ATTEMPTS {
-            match self.try_set_up(stock).await {
-                Err(sqlx::Error::Database(error)) => {
-                    tracing::info!(%error, "creating the tables failed, retrying");
-                    sleep(Duration::from_millis(100)).await;
-                }
-                outcome => return outcome,
-            }
+/// Creates the file, the tables and the first product, unless they exist. Several processes may call this at the same time.
+pub(crate) async fn open(database: Database, stock: u32) -> Result<AnyPool, Box<dyn Error>> {
+    let url = match database {
+        Database::File(path) => sqlite_url(&path)?,
+        Database::Postgres(url) => {
+            tracing::info!("using PostgreSQL from DATABASE_URL");
+            url
         }
-        self.try_set_up(stock).await
-    }
-
-    async fn try_set_up(&self, stock: u32) -> sqlx::Result<()> {
-        if self.pool.acquire().await?.backend_name() == "SQLite" {
-            // In this mode, a reader does not wait for the writer of another process.
-            sqlx::query("PRAGMA journal_mode = WAL")
-                .execute(&self.pool)
-                .await?;
+    };
+    install_default_drivers();
+    let options = AnyPoolOptions::new().acquire_timeout(Duration::from_secs(5));
+    let pool = options.connect(&url).await?;
+    let mut attempts = 1..SET_UP_ATTEMPTS;
+    while let Err(error) = set_up(&pool, stock).await {
+        if error.as_database_error().is_none() || attempts.next().is_none() {
+            return Err(error.into());
         }
-        let tables = [
-            "CREATE TABLE IF NOT EXISTS products (id BIGINT PRIMARY KEY, stock BIGINT NOT NULL)",
-            // There is no constraint, so a double sale shows up here instead of failing.
-            "CREATE TABLE IF NOT EXISTS sales (product_id BIGINT NOT NULL, user_id BIGINT NOT NULL, \
-             stock BIGINT NOT NULL, sold_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)",
-        ];
-        for table in tables {
-            sqlx::query(table).execute(&self.pool).await?;
-        }
-        sqlx::query("INSERT INTO products (id, stock) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING")
-            .bind(PRODUCT)
-            .bind(i64::from(stock))
-            .execute(&self.pool)
+        tracing::info!(%error, "creating the tables failed, retrying");
+        sleep(Duration::from_millis(100)).await;
+    }
+    transaction::create_table(&pool).await?;
+    Ok(pool)
+}
+
+/// The URL escapes special characters in the path.
+fn sqlite_url(path: &Path) -> Result<String, Box<dyn Error>> {
+    let path = std::path::absolute(path)?;
+    let file = Url::from_file_path(&path).map_err(|()| "the path of the database is invalid")?;
+    tracing::info!("using SQLite in {}", path.display());
+    Ok(format!("sqlite://{}?mode=rwc", file.path()))
+}
+
+async fn set_up(pool: &AnyPool, stock: u32) -> sqlx::Result<()> {
+    if pool.acquire().await?.backend_name() == "SQLite" {
+        // In this mode, a reader does not wait for the writer of another process.
+        sqlx::query("PRAGMA journal_mode = WAL")
+            .execute(pool)
             .await?;
-        Ok(())
     }
+    let tables = [
+        "CREATE TABLE IF NOT EXISTS products (id BIGINT PRIMARY KEY, stock BIGINT NOT NULL)",
+        // There is no constraint, so a double sale shows up here instead of failing.
+        "CREATE TABLE IF NOT EXISTS sales (product_id BIGINT NOT NULL, user_id BIGINT NOT NULL, \
+         stock BIGINT NOT NULL, sold_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)",
+    ];
+    for table in tables {
+        sqlx::query(table).execute(pool).await?;
+    }
+    sqlx::query("INSERT INTO products (id, stock) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING")
+        .bind(PRODUCT)
+        .bind(i64::from(stock))
+        .execute(pool)
+        .await?;
+    Ok(())
+}
 
-    /// Returns `None` if the product does not exist.
-    pub(crate) async fn stock(&self, product_id: i64) -> sqlx::Result<Option<i64>> {
-        sqlx::query_scalar("SELECT stock FROM products WHERE id = $1")
-            .bind(product_id)
-            .fetch_optional(&self.pool)
-            .await
-    }
+/// Returns `None` if the product does not exist.
+pub(crate) async fn stock(db: &mut AnyConnection, product_id: i64) -> sqlx::Result<Option<i64>> {
+    sqlx::query_scalar("SELECT stock FROM products WHERE id = $1")
+        .bind(product_id)
+        .fetch_optional(db)
+        .await
+}
 
-    pub(crate) async fn sold(&self, product_id: i64) -> sqlx::Result<i64> {
-        sqlx::query_scalar("SELECT COUNT(*) FROM sales WHERE product_id = $1")
-            .bind(product_id)
-            .fetch_one(&self.pool)
-            .await
-    }
+/// One statement reads both, so that no sale can come between them.
+pub(crate) async fn stock_and_sold(
+    pool: &AnyPool,
+    product_id: i64,
+) -> sqlx::Result<Option<(i64, i64)>> {
+    sqlx::query_as("SELECT stock, (SELECT COUNT(*) FROM sales WHERE product_id = $1) FROM products WHERE id = $1")
+        .bind(product_id)
+        .fetch_optional(pool)
+        .await
+}
 
-    /// Only call this with the lock of the product. Otherwise, it overwrites the changes of another process.
-    pub(crate) async fn write_stock(&self, product_id: i64, stock: i64) -> sqlx::Result<()> {
-        assert_held();
-        sqlx::query("UPDATE products SET stock = $1 WHERE id = $2")
-            .bind(stock)
-            .bind(product_id)
-            .execute(&self.pool)
-            .await?;
-        Ok(())
-    }
+/// Only call this with the lock of the product. Otherwise, it overwrites the changes of another process.
+pub(crate) async fn write_stock(
+    db: &mut AnyConnection,
+    product_id: i64,
+    stock: i64,
+) -> sqlx::Result<()> {
+    assert_held();
+    sqlx::query("UPDATE products SET stock = $1 WHERE id = $2")
+        .bind(stock)
+        .bind(product_id)
+        .execute(db)
+        .await?;
+    Ok(())
+}
 
-    /// `stock` is the remaining stock after this sale.
-    pub(crate) async fn write_sale(
-        &self,
-        product_id: i64,
-        user_id: i64,
-        stock: i64,
-    ) -> sqlx::Result<()> {
-        sqlx::query("INSERT INTO sales (product_id, user_id, stock) VALUES ($1, $2, $3)")
-            .bind(product_id)
-            .bind(user_id)
-            .bind(stock)
-            .execute(&self.pool)
-            .await?;
-        Ok(())
-    }
-
-    pub(crate) async fn close(&self) {
-        self.pool.close().await;
-    }
+/// `stock` is the remaining stock after this sale.
+pub(crate) async fn write_sale(
+    db: &mut AnyConnection,
+    product_id: i64,
+    user_id: i64,
+    stock: i64,
+) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO sales (product_id, user_id, stock) VALUES ($1, $2, $3)")
+        .bind(product_id)
+        .bind(user_id)
+        .bind(stock)
+        .execute(db)
+        .await?;
+    Ok(())
 }

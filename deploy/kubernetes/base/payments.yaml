@@ -14,7 +14,8 @@ spec:
   strategy:
     type: RollingUpdate
     rollingUpdate:
-      # Old and new ones take the same locks, so they may run next to one another.
+      # Old and new ones take the same locks, so they may run next to one another. But a version without `transaction` does not
+      # see new receipts, and would sell a retry again: stop it first.
       maxSurge: 1
       maxUnavailable: 0
   template:
@@ -30,7 +31,7 @@ spec:
       # No LOCK_… or PAYMENTS_… variables that nobody wrote.
       enableServiceLinks: false
       # preStop, then the 23 s that the service takes at most to answer what is open and to release its locks, and some to spare:
-      # who is killed leaves his locks to their TTL, and his sales half written.
+      # a killed process leaves its locks to their TTL.
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true

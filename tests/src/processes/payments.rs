@@ -18,6 +18,7 @@ pub struct Payments {
     database: String,
     lock_nodes: Option<String>,
     stock: u32,
+    is_lock_only: bool,
     log: PathBuf,
     process: Option<Peer>,
 }
@@ -31,9 +32,17 @@ impl Payments {
             database,
             lock_nodes,
             stock,
+            is_lock_only: false,
             log: log.to_owned(),
             process: None,
         }
+    }
+
+    /// Sells without a transaction, so that only the lock protects the stock.
+    #[must_use]
+    pub fn lock_only(mut self) -> Self {
+        self.is_lock_only = true;
+        self
     }
 
     /// The URL of the service.
@@ -82,6 +91,7 @@ impl Payments {
         command
             .args(["--listen", &self.port.address().to_string()])
             .args(["--stock", &self.stock.to_string()])
+            .args(self.is_lock_only.then_some("--lock-only"))
             .env("DATABASE_URL", &self.database)
             .env_remove("LOCK_NODES");
         if let Some(nodes) = &self.lock_nodes {

@@ -1,5 +1,9 @@
 //! The example `payments` with retries and hang-ups.
 
+mod crash;
+mod released;
+mod shop;
+
 use futures_util::future::join_all;
 use lock_tests::http::{answer, ask, try_send};
 use lock_tests::processes::{Peer, example};
@@ -16,15 +20,14 @@ async fn start(postgres: &Postgres, fleet: &Fleet) -> (Peer, String) {
         .env("DATABASE_URL", postgres.url())
         .env("LOCK_NODES", fleet.lock_nodes())
         .env("LOCK_NODE_TIMEOUT_MS", "1500");
-    let mut process = Peer::start(command);
-    let address = process.line().await.replace("listening on ", "");
-    until_ready_is(&address, 200).await;
+    let (process, address) = shop::listening(command).await;
+    until_ready(&address).await;
     (process, address)
 }
 
-async fn until_ready_is(address: &str, status: u16) {
-    eventually_async(DEADLINE, &format!("/ready returns {status}"), || async {
-        ask(address, "GET /ready", "").await.status == status
+async fn until_ready(address: &str) {
+    eventually_async(DEADLINE, "/ready returns 200", || async {
+        ask(address, "GET /ready", "").await.status == 200
     })
     .await;
 }
@@ -44,7 +47,7 @@ async fn order(address: &str, headers: &str, user: u32, product: u32) -> (u16, S
     .await
 }
 
-fn receipt(user: u32, stock: u32) -> (u16, String) {
+fn receipt(user: u32, stock: i64) -> (u16, String) {
     (
         200,
         format!(r#"{{"product_id":9921,"user_id":{user},"stock":{stock}}}"#),
@@ -90,7 +93,11 @@ async fn a_sale_survives_a_hang_up_and_sigterm() {
         .await;
         drop(connection);
         process.terminate();
-        until_ready_is(&address, 503).await;
+        eventually_async(DEADLINE, "the web server has stopped", || async {
+            TcpStream::connect(&address).await.is_err()
+        })
+        .await;
+        assert!(fleet.nodes_with("product:9921") >= 2, "the lock is held");
         other.write_line("COMMIT;");
         other.expect("COMMIT").await;
         assert!(process.finish().await.0.success());

@@ -1,6 +1,6 @@
 //! The example `payments`: its processes never sell more than the stock, and each order gets the right status code.
 
-use lock_tests::http::{Response, answer, ask, send, try_ask};
+use lock_tests::http::{Response, answer, ask, send, try_ask, try_send};
 use lock_tests::processes::{Peer, example, python};
 use lock_tests::version::acquire_command;
 use lock_tests::{DEADLINE, Fleet, Postgres, RedisServer, eventually, eventually_async};
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 const TTL: Duration = Duration::from_secs(30);
@@ -160,6 +161,7 @@ async fn help_explains_every_option_and_invalid_arguments_are_rejected() {
         "--listen",
         "--stock",
         "--database",
+        "--lock-only",
         "DATABASE_URL",
         "LOCK_NODES",
     ] {
@@ -291,14 +293,14 @@ async fn a_stopped_service_finishes_its_open_orders() {
         stats.contains_key(acquire_command())
     })
     .await;
-    service.process.terminate();
-    service.wait_for_ready(503).await;
-    // During the shutdown, monitoring still works, and new orders are rejected.
-    assert_eq!(service.get("/live").await.status, 200);
     let page = service.get("/metrics").await;
     let waiter = r#"lock_waiters{name="payments::shop::checkout"} 1"#;
     assert!(page.body.contains(waiter), "{}", page.body);
-    assert_eq!(service.order(ORDER).await.status, 503);
+    service.process.terminate();
+    eventually_async(DEADLINE, "the web server has stopped", || async {
+        TcpStream::connect(&service.address).await.is_err()
+    })
+    .await;
     lease.release().await.expect("the lock was still held");
     let sold = answer(connection).await;
     assert_eq!(sold.status, 200, "{sold:?}");
@@ -340,13 +342,16 @@ mod heavy {
     const RUSH_TIMEOUT: Duration = Duration::from_secs(100);
 
     /// Retries until the client gets a piece, or the product is sold out. Returns the last status.
-    async fn buy(address: String, user: usize) -> u16 {
+    async fn buy(address: String, user: usize, may_be_lost: bool) -> u16 {
         let order = format!(r#"{{"product_id": 9921, "user_id": {user}}}"#);
+        let key = ["Idempotency-Key: a1\r\n", ""][user / 2 % 2];
         loop {
-            let response = ask(&address, "POST /v1/checkout", &order).await;
+            let sent = try_send(&address, "POST /v1/checkout", key, &order).await;
+            let response = answer(sent.expect("the service listens")).await;
             match response.status {
                 // This is shorter than `Retry-After`, to put more load on the service.
                 429 | 503 => sleep(Duration::from_millis(50)).await,
+                500 if may_be_lost => sleep(Duration::from_millis(50)).await,
                 200 | 409 => return response.status,
                 _ => panic!("user {user}: {response:?}"),
             }
@@ -354,10 +359,10 @@ mod heavy {
     }
 
     /// Starts all clients at once, half of them at each service. Returns the number of successful orders.
-    async fn rush(services: &[Service; 2]) -> usize {
+    async fn rush(services: &[Service; 2], may_be_lost: bool) -> usize {
         let mut clients = tokio::task::JoinSet::new();
         for user in 0..CLIENTS {
-            clients.spawn(buy(services[user % 2].address.clone(), user));
+            clients.spawn(buy(services[user % 2].address.clone(), user, may_be_lost));
         }
         let statuses = timeout(RUSH_TIMEOUT, clients.join_all()).await;
         let statuses = statuses.expect("a client got no final answer in time");
@@ -369,12 +374,14 @@ mod heavy {
         for service in &services {
             service.wait_for_ready(200).await;
         }
-        assert_eq!(rush(&services).await, STOCK);
+        assert_eq!(rush(&services, false).await, STOCK);
         for service in services {
             service.assert_has(0, STOCK).await;
             service.stop().await;
         }
-        fleet.assert_no_keys("*").await;
+        // Only results may stay.
+        fleet.assert_no_keys("*product*").await;
+        fleet.assert_no_keys("checkout:*").await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -408,12 +415,44 @@ mod heavy {
         assert_eq!(postgres.query(sales), "9921|50|50");
     }
 
-    /// Shows that the two tests above can fail. The only difference is that the processes have no common lock.
+    /// The processes displace each other's claims. Such a sale is rolled back, and its client gets 500.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_transaction_alone_sells_exactly_the_stock() {
+        let shop = Shop::new();
+        let services = Service::start_two(|| shop.service()).await;
+        assert_eq!(rush(&services, true).await, STOCK);
+        for service in services {
+            service.stop().await;
+        }
+        shop.assert_has(0, 50).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_lock_alone_sells_exactly_the_stock() {
+        let (shop, fleet) = (Shop::new(), Fleet::start(5));
+        let services = Service::start_two(|| {
+            let mut command = shop.service();
+            command
+                .arg("--lock-only")
+                .env("LOCK_NODES", fleet.lock_nodes());
+            command
+        })
+        .await;
+        assert_sells_exactly_the_stock(services, &fleet).await;
+        shop.assert_has(0, 50).await;
+    }
+
+    /// Shows that the tests above can fail. The processes have no transaction and no common lock.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn two_processes_without_common_locks_sell_too_much() {
         let shop = Shop::new();
-        let services = Service::start_two(|| shop.service()).await;
-        let sold = rush(&services).await;
+        let services = Service::start_two(|| {
+            let mut command = shop.service();
+            command.arg("--lock-only");
+            command
+        })
+        .await;
+        let sold = rush(&services, false).await;
         assert!(sold > STOCK, "only {sold} were sold");
         for service in services {
             service.stop().await;

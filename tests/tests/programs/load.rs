@@ -111,6 +111,7 @@ mod heavy {
     async fn stock_and_sales_add_up_under_load() {
         let outcome = run(&["--vus", "40", "--seconds", "4"]).await;
         outcome.assert_consistent(0);
+        outcome.assert_contains("Only the lock protected the stock.");
         outcome.assert_contains("\n| 503, no lock service | 0 |");
     }
 
@@ -130,6 +131,13 @@ mod heavy {
             assert!(outcome.timeline().contains(fault), "{}", outcome.output());
         }
         outcome.assert_contains("\nBack to normal ");
+    }
+
+    #[tokio::test]
+    async fn with_the_transaction_no_piece_is_missing_after_failures() {
+        let outcome = run(&["--transaction", "--chaos", "--vus", "40", "--seconds", "12"]).await;
+        outcome.assert_consistent(0);
+        outcome.assert_contains("Each sale was one transaction.");
     }
 
     /// Shows that the checks above can fail: here, the two processes do not share their locks.

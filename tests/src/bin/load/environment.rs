@@ -93,8 +93,14 @@ impl Environment {
         }
         let database = Postgres::start();
         let locks = (!settings.without_locks).then(|| fleet.lock_nodes());
-        let service =
-            |log: &PathBuf| Payments::new(database.url(), locks.clone(), SCARCE_PIECES, log);
+        let service = |log: &PathBuf| {
+            let service = Payments::new(database.url(), locks.clone(), SCARCE_PIECES, log);
+            if settings.transaction {
+                service
+            } else {
+                service.lock_only()
+            }
+        };
         let mut services: Vec<_> = log_files(&settings.output).iter().map(service).collect();
         for service in &mut services {
             service.start().await;

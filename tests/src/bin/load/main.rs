@@ -13,8 +13,11 @@
 //! - After the last fault, the service recovers within two TTLs, without help.
 //! - No key is left on any node after the locks of the killed process have expired.
 //!
-//! No service process is paused here. A paused process could write to the database after its lock has expired. Only
-//! fencing tokens prevent that, and this example does not use them. See `tests/tests/lease/pause.rs`.
+//! The services run with `--lock-only`, so only the lock protects the stock. With `--transaction`, they sell in a
+//! transaction, and no piece may be missing after a crash.
+//!
+//! No service process is paused here. With only a lock, it could write to the database after its lock has expired.
+//! See `tests/tests/lease/pause.rs`.
 //!
 //! With `--without-locks`, each service has its own locks. Then the run has to fail.
 
@@ -33,7 +36,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 const USAGE: &str = "\
-usage: scripts/load [--chaos] [--vus N] [--seconds N] [--products N] [--to DIRECTORY] [--without-locks]
+usage: scripts/load [--chaos] [--vus N] [--seconds N] [--products N] [--to DIRECTORY] [--without-locks | --transaction]
 
 Customers order at two services. Afterwards, the sales are compared with the answers.
 
@@ -41,8 +44,9 @@ There are N customers (default 500) for N seconds (default 60, with --chaos 90).
 There are N products (default 20), and one more that sells out.
 With --chaos, lock nodes and a service fail during the run.
 With --without-locks, each service has its own locks, so that the run must fail.
+With --transaction, each sale is one transaction. Otherwise, only the lock protects the stock.
 
-The report and its data are written to DIRECTORY (default target/load/plain or target/load/chaos).
+The report and its data are written to DIRECTORY (default: a folder in target/load).
 
 The last line is
     requests=N sold=N stock=N duplicates=N
@@ -60,12 +64,13 @@ fn main() -> ExitCode {
 
 fn parse(arguments: &[String]) -> Option<Settings> {
     let (mut vus, mut seconds, mut products, mut output) = (500, None, 20, None);
-    let (mut chaos, mut without_locks) = (false, false);
+    let (mut chaos, mut without_locks, mut transaction) = (false, false, false);
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--chaos" => chaos = true,
-            "--without-locks" => without_locks = true,
+            "--without-locks" if !transaction => without_locks = true,
+            "--transaction" if !without_locks => transaction = true,
             "--vus" => vus = number(arguments.next()?, 100_000)?,
             "--seconds" => seconds = Some(number(arguments.next()?, 86_400)?.into()),
             // The id of the scarce product is 9921, so the other ids must be lower.
@@ -79,13 +84,15 @@ fn parse(arguments: &[String]) -> Option<Settings> {
         (true, false) => "chaos",
         (false, false) => "plain",
     };
-    let directory = || PathBuf::from("target/load").join(kind);
+    let suffix = if transaction { "-transaction" } else { "" };
+    let directory = || PathBuf::from(format!("target/load/{kind}{suffix}"));
     Some(Settings {
         vus,
         hold: Duration::from_secs(seconds.unwrap_or(if chaos { 90 } else { 60 })),
         products,
         chaos,
         without_locks,
+        transaction,
         output: output.unwrap_or_else(directory),
     })
 }
@@ -102,6 +109,12 @@ async fn load(settings: &Settings) -> ExitCode {
     let run = environment::run(settings).await;
     let comparison = comparison::compare(&run.initial, &run.shop, &run.orders);
     let mut violations = comparison.violations.clone();
+    if settings.transaction && comparison.missing > 0 {
+        let missing = comparison.missing;
+        violations.push(format!(
+            "{missing} pieces are missing, although each sale was one transaction"
+        ));
+    }
     violations.extend(timeline::violations(settings, &run.orders, &run.faults));
     violations.extend(run.keys_left.iter().map(|key| format!("key left: {key}")));
     if !run.status.success() {
@@ -152,6 +165,8 @@ mod tests {
             "--products 0",
             "--products 9921",
             "--chaos --nonsense",
+            "--transaction --without-locks",
+            "--without-locks --transaction",
         ] {
             assert!(read(line).is_none(), "{line}");
         }

@@ -61,7 +61,7 @@ impl Report<'_> {
             "There were {} customers (k6 {}) and two processes of `examples/payments` ({build} build{}). \
              They used five Redis {} nodes and PostgreSQL {}. Each node had an append-only file, synced once a second. \
              There were {} products with enough stock, and one with {SCARCE_PIECES} pieces that sold out. \
-             All customers were there from {} until {}.\n",
+             All customers were there from {} until {}. {}\n",
             settings.vus,
             run.versions.k6,
             if settings.without_locks {
@@ -74,6 +74,11 @@ impl Report<'_> {
             settings.products,
             seconds(settings.ramp()),
             seconds(settings.ramp() + settings.hold),
+            if settings.transaction {
+                "Each sale was one transaction."
+            } else {
+                "Only the lock protected the stock."
+            },
         )?;
         writeln!(
             f,

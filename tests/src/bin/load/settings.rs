@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(crate) chaos: bool,
     /// Each service has its own locks, which the other service does not see.
     pub(crate) without_locks: bool,
+    /// The services sell in a transaction. Otherwise, only the lock protects the stock.
+    pub(crate) transaction: bool,
     /// The directory for the report.
     pub(crate) output: PathBuf,
 }

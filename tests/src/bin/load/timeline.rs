@@ -213,6 +213,7 @@ mod tests {
             products: 1,
             chaos: true,
             without_locks: false,
+            transaction: false,
             output: PathBuf::new(),
         }
     }

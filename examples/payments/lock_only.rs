@@ -1,0 +1,35 @@
+//! `--lock-only`: sells without a transaction, so that `scripts/load` can test the lock alone. Delete this file in your copy.
+//!
+//! Here, a crash can come between the two writes of a sale, and receipts are only in Redis.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lock_runtime::distributed_lock;
+use tokio::time::sleep;
+
+use crate::shop::{CheckoutError, Order, Receipt, Shop, book, prepare};
+
+#[distributed_lock(key = "product:{order.product_id}", ttl = "5s", wait = "2s", on_cancel = finish, manager = shop.locks)]
+pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Receipt, CheckoutError> {
+    let receipt = prepare(&mut *shop.pool.acquire().await?, &order).await?;
+    // Without the lock, another process would now read the same stock.
+    sleep(Duration::from_millis(20)).await;
+    book(&mut *shop.pool.acquire().await?, receipt).await
+}
+
+#[distributed_lock(
+    key = "checkout:{order.user_id}:{idempotency_key}",
+    ttl = "5s",
+    wait = "3s",
+    remember = "24h",
+    request = &order,
+    manager = shop.locks
+)]
+pub(crate) async fn checkout_once(
+    shop: Arc<Shop>,
+    idempotency_key: String,
+    order: Order,
+) -> Result<Receipt, CheckoutError> {
+    checkout(shop, order).await
+}
