@@ -1,52 +1,70 @@
 //! The actix service of `docs/payments.md`.
 
+mod books;
+mod pay;
 mod payment;
 mod shop;
+mod stop;
 
+use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, post};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer};
-use lock_runtime::LockError::{
-    Busy, Conflict, InvalidKey, NoQuorum, NodesFull, Overloaded, ShuttingDown,
-};
 use lock_runtime::{LockManager, install};
-use payment::{Order, PayError::Lock, drained, pay};
+use pay::pay;
+use payment::{Payment, Receipt, status};
 use shop::{Shop, authenticate};
+use stop::{serve_then_shut_down, sigterm};
+use tokio::runtime::Handle;
 
-async fn handle(shop: Data<Shop>, request: HttpRequest, Json(order): Json<Order>) -> HttpResponse {
+#[derive(serde::Deserialize)]
+struct Order {
+    cents: u32,
+}
+
+async fn handle(
+    shop: Data<Shop>,
+    main_runtime: Data<Handle>,
+    request: HttpRequest,
+    Json(order): Json<Order>,
+) -> HttpResponse {
     let header = |name| request.headers().get(name)?.to_str().ok();
     let Some(customer) = header("authorization").and_then(authenticate) else {
         return HttpResponse::Unauthorized().finish();
     };
-    let Some(key) = header("idempotency-key").filter(|key| !key.is_empty()) else {
-        return HttpResponse::BadRequest().body("send an Idempotency-Key");
+    let key = header("idempotency-key").unwrap_or_default();
+    let Some(payment) = Payment::new(customer, key, order.cents) else {
+        return HttpResponse::BadRequest().body("send an Idempotency-Key of 1 to 255 characters");
     };
-    match pay(Shop::clone(&shop), customer, key.to_owned(), order).await {
+    // The runtime of a worker ends with its last connection. That would stop a payment whose client has hung up.
+    let paid = main_runtime.spawn(pay(Shop::clone(&shop), payment)).await;
+    match paid.unwrap_or_else(|panic| Err(panic.into())) {
+        Ok(Receipt::Declined) => HttpResponse::PaymentRequired().finish(),
         Ok(receipt) => HttpResponse::Ok().json(receipt),
-        Err(Lock(Busy { .. })) => HttpResponse::TooManyRequests()
-            .insert_header(("retry-after", "1"))
-            .finish(),
-        Err(Lock(Conflict { .. })) => HttpResponse::UnprocessableEntity().finish(),
-        Err(Lock(InvalidKey { .. })) => HttpResponse::BadRequest().finish(),
-        Err(Lock(NoQuorum { .. } | NodesFull { .. } | Overloaded { .. } | ShuttingDown { .. })) => {
-            HttpResponse::ServiceUnavailable().finish()
+        Err(error) => {
+            eprintln!("payment failed: {error:#}");
+            match StatusCode::from_u16(status(&error)) {
+                Ok(StatusCode::TOO_MANY_REQUESTS) => HttpResponse::TooManyRequests()
+                    .insert_header(("retry-after", "1"))
+                    .finish(),
+                other => HttpResponse::new(other.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)),
+            }
         }
-        Err(_) => HttpResponse::InternalServerError().finish(),
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
-    let shop = Data::new(Shop::from_env()?);
-    HttpServer::new(move || {
+    let shop = Data::new(Shop::from_env().await?);
+    let main_runtime = Data::new(Handle::current());
+    let server = HttpServer::new(move || {
         App::new()
             .app_data(shop.clone())
+            .app_data(main_runtime.clone())
             .route("/pay", post().to(handle))
     })
-    .shutdown_signal(drained(locks)?)
-    .bind(std::env::var("LISTEN")?)?
-    .run()
-    .await?;
-    Ok(())
+    .shutdown_signal(sigterm()?)
+    .bind(std::env::var("LISTEN")?)?;
+    serve_then_shut_down(server.run(), &locks).await
 }

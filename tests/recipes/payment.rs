@@ -1,56 +1,51 @@
-//! The function that all three services of `docs/payments.md` call.
+//! A payment, its receipt and the status of its errors, for all services of `docs/payments.md`.
 
-use std::time::Duration;
-
-use lock_runtime::{LockError, LockManager, distributed_lock};
+use lock_runtime::LockError;
 use serde::{Deserialize, Serialize};
-use tokio::signal;
+use sha2::{Digest, Sha256};
 
-use crate::shop::{Shop, ShopError};
-
-#[distributed_lock(key = "pay:{customer}:{key}", ttl = "8s", wait = "5s", remember = "24h", request = &order)]
-pub(crate) async fn pay(
-    shop: Shop,
-    customer: u64,
-    key: String,
-    order: Order,
-) -> Result<Receipt, PayError> {
-    // After a crash or an `Err`, this runs again. The provider and the database detect that by this id.
-    let id = format!("{customer}:{key}");
-    let charge = shop.charge(&id, order.cents).await?;
-    shop.book_and_commit(&id, charge).await?;
-    Ok(Receipt { charge })
+#[derive(Serialize)]
+pub(crate) struct Payment {
+    /// 32 hexadecimal digits. Each retry has the same id, even if the database has lost its rows.
+    pub(crate) id: String,
+    pub(crate) customer: i64,
+    pub(crate) cents: i64,
 }
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Order {
-    pub(crate) cents: u64,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Receipt {
-    pub(crate) charge: u64,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PayError {
-    #[error(transparent)]
-    Lock(#[from] LockError),
-    #[error(transparent)]
-    Shop(#[from] ShopError),
-}
-
-/// Ends after `SIGTERM` (Ctrl-C on Windows), when all running payments have ended. Kubernetes waits for 30 seconds.
-pub(crate) fn drained(locks: LockManager) -> std::io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = signal::windows::ctrl_c()?;
-    Ok(async move {
-        terminate.recv().await;
-        let stopped = locks.shutdown(Duration::from_secs(25)).await.stopped;
-        if stopped > 0 {
-            eprintln!("{stopped} payments were stopped halfway");
+impl Payment {
+    /// Returns `None` unless the key has 1 to 255 characters. Quotes around it are not part of it.
+    pub(crate) fn new(customer: i64, key: &str, cents: u32) -> Option<Self> {
+        let unquoted = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
+        let key = unquoted.unwrap_or(key);
+        if !(1..=255).contains(&key.chars().count()) {
+            return None;
         }
-    })
+        // Without the customer, the key of another customer would return that receipt.
+        let hash = Sha256::digest(format!("{customer}:{key}"));
+        Some(Self {
+            id: format!("{:032x}", u128::from_be_bytes(*hash.first_chunk()?)),
+            customer,
+            cents: cents.into(),
+        })
+    }
+}
+
+/// A declined payment is not an error, because errors are not stored.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Receipt {
+    Charge(u64),
+    Declined,
+}
+
+/// An error of this service with another HTTP status than 500.
+#[derive(Debug, thiserror::Error)]
+#[error("status {0}")]
+pub(crate) struct Refusal(pub(crate) u16);
+
+pub(crate) fn status(error: &anyhow::Error) -> u16 {
+    if let Some(error) = error.downcast_ref::<LockError>() {
+        return error.http_status();
+    }
+    error.downcast_ref().map_or(500, |Refusal(status)| *status)
 }

@@ -4,8 +4,8 @@
 pub struct PayRequest {
     #[prost(string, tag = "1")]
     pub idempotency_key: String,
-    #[prost(uint64, tag = "2")]
-    pub cents: u64,
+    #[prost(uint32, tag = "2")]
+    pub cents: u32,
 }
 
 #[derive(prost::Message)]

@@ -1,42 +1,73 @@
-//! Stands for the reader's own code. The test plays the card provider and the database, at the address in `PROVIDER`.
+//! Stands for the reader's own code. The test plays the card provider, at the address in `PROVIDER`.
 
-use std::{env, io, process};
+use std::time::Duration;
+use std::{env, process};
 
+use anyhow::Result;
+use lock_runtime::transaction::create_table;
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{PgConnection, PgPool};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-pub(crate) type ShopError = io::Error;
+use crate::payment::{Payment, Receipt};
 
 #[derive(Clone)]
 pub(crate) struct Shop {
+    pub(crate) db: PgPool,
     provider: String,
 }
 
 /// In the tests, the credentials are the number of the customer.
-pub(crate) fn authenticate(credentials: &str) -> Option<u64> {
+pub(crate) fn authenticate(credentials: &str) -> Option<i64> {
     credentials.parse().ok()
 }
 
 impl Shop {
-    pub(crate) fn from_env() -> Result<Self, env::VarError> {
-        env::var("PROVIDER").map(|provider| Self { provider })
+    pub(crate) async fn from_env() -> Result<Self> {
+        let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
+        let db = pool.connect(&env::var("DATABASE_URL")?).await?;
+        create_table(&db).await?;
+        let provider = env::var("PROVIDER")?;
+        Ok(Self { db, provider })
     }
 
-    pub(crate) async fn charge(&self, id: &str, cents: u64) -> io::Result<u64> {
-        self.call("charge", id, cents).await
+    /// Each customer begins with 10,000 cents.
+    pub(crate) async fn balance(&self, tx: &mut PgConnection, customer: i64) -> Result<i64> {
+        let sum =
+            "SELECT 10000 - coalesce(sum(cents), 0)::bigint FROM bookings WHERE customer = $1";
+        Ok(sqlx::query_scalar(sum).bind(customer).fetch_one(tx).await?)
     }
 
-    pub(crate) async fn book_and_commit(&self, id: &str, charge: u64) -> io::Result<()> {
-        self.call("book", id, charge).await.map(drop)
+    pub(crate) async fn debit(&self, tx: &mut PgConnection, payment: &Payment) -> Result<Receipt> {
+        // This call charges nothing. It lets the test pause an open transaction.
+        let receipt = self.call("number", &payment.id, payment).await?;
+        sqlx::query("INSERT INTO bookings VALUES ($1, $2, $3, $4)")
+            .bind(&payment.id)
+            .bind(payment.customer)
+            .bind(payment.cents)
+            .bind(serde_json::to_string(&receipt)?)
+            .execute(tx)
+            .await?;
+        Ok(receipt)
     }
 
-    async fn call(&self, action: &str, id: &str, number: u64) -> io::Result<u64> {
+    /// For 24 hours, the provider answers a repeated key with its first receipt.
+    pub(crate) async fn charge_with_key(&self, key: &str, payment: &Payment) -> Result<Receipt> {
+        self.call("charge_with_key", key, payment).await
+    }
+
+    /// Each call charges the card. The id is only a reference, for a search at the provider.
+    pub(crate) async fn charge(&self, payment: &Payment) -> Result<Receipt> {
+        self.call("charge", &payment.id, payment).await
+    }
+
+    async fn call(&self, action: &str, id: &str, payment: &Payment) -> Result<Receipt> {
         let mut stream = TcpStream::connect(&self.provider).await?;
-        let line = format!("{action} {id} {number} {}\n", process::id());
+        let line = format!("{action} {id} {} {}\n", payment.cents, process::id());
         stream.write_all(line.as_bytes()).await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;
-        assert_ne!(answer, "panic", "the test asked for this panic");
-        answer.parse().map_err(io::Error::other)
+        Ok(serde_json::from_str(&answer)?)
     }
 }

@@ -1,17 +1,19 @@
 //! The tonic service of `docs/payments.md`.
 
+mod books;
+mod pay;
 mod payment;
 mod proto;
 mod shop;
+mod stop;
 
-use lock_runtime::LockError::{
-    Busy, Conflict, InvalidKey, NoQuorum, NodesFull, Overloaded, ShuttingDown,
-};
 use lock_runtime::{LockManager, install};
-use payment::{Order, PayError, PayError::Lock, Receipt, drained, pay};
+use pay::pay;
+use payment::{Payment, Receipt, status};
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
 use shop::{Shop, authenticate};
+use stop::{serve_then_shut_down, sigterm};
 use tonic::{Request, Response, Status, transport::Server};
 
 #[tonic::async_trait]
@@ -20,37 +22,33 @@ impl Payments for Shop {
         let credentials = request.metadata().get("authorization");
         let customer = credentials.and_then(|value| authenticate(value.to_str().ok()?));
         let customer = customer.ok_or_else(|| Status::unauthenticated("unknown customer"))?;
-        let request = request.into_inner();
-        let (key, cents) = (request.idempotency_key, request.cents);
-        if key.is_empty() {
-            return Err(Status::invalid_argument("send an idempotency_key"));
-        }
-        let Receipt { charge } = pay(self.clone(), customer, key, Order { cents }).await?;
-        Ok(Response::new(PayReply { charge }))
-    }
-}
-
-impl From<PayError> for Status {
-    fn from(error: PayError) -> Self {
-        match error {
-            Lock(Busy { .. }) => Self::resource_exhausted("this payment is running, try again"),
-            Lock(Conflict { .. }) => Self::already_exists("this key was used for another order"),
-            Lock(InvalidKey { .. }) => Self::invalid_argument("invalid idempotency_key"),
-            Lock(NoQuorum { .. } | NodesFull { .. } | Overloaded { .. } | ShuttingDown { .. }) => {
-                Self::unavailable("try again later")
+        let order = request.into_inner();
+        let payment = Payment::new(customer, &order.idempotency_key, order.cents);
+        let payment = payment.ok_or_else(|| {
+            Status::invalid_argument("send an idempotency_key of 1 to 255 characters")
+        })?;
+        match pay(self.clone(), payment).await {
+            Ok(Receipt::Charge(charge)) => Ok(Response::new(PayReply { charge })),
+            Ok(Receipt::Declined) => Err(Status::failed_precondition("declined")),
+            Err(error) => {
+                eprintln!("payment failed: {error:#}");
+                Err(match status(&error) {
+                    422 => Status::already_exists("this key was used for another order"),
+                    429 => Status::resource_exhausted("this payment is running, try again"),
+                    503 => Status::unavailable("try again later"),
+                    _ => Status::internal("internal error"),
+                })
             }
-            _ => Self::internal("internal error"),
         }
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
-    let service = PaymentsServer::new(Shop::from_env()?);
-    Server::builder()
-        .serve_with_shutdown(std::env::var("LISTEN")?.parse()?, service, drained(locks)?)
-        .await?;
-    Ok(())
+    let service = PaymentsServer::new(Shop::from_env().await?);
+    let address = std::env::var("LISTEN")?.parse()?;
+    let server = Server::builder().serve_with_shutdown(address, service, sigterm()?);
+    serve_then_shut_down(server, &locks).await
 }

@@ -25,6 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             let code = match status.code() {
                 Code::InvalidArgument => 400,
                 Code::Unauthenticated => 401,
+                Code::FailedPrecondition => 402,
                 Code::AlreadyExists => 422,
                 Code::ResourceExhausted => 429,
                 Code::Internal => 500,

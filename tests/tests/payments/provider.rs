@@ -1,29 +1,52 @@
-//! The card provider and the database of `tests/recipes/shop.rs`. Neither detects a repeat.
+//! The card provider of `tests/recipes/shop.rs`. It only detects the repeats of a charge with a key.
 
 use lock_tests::DEADLINE;
-use std::collections::BTreeMap;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// What has happened to one payment.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Entry {
-    /// The process of each charge.
-    pub(super) charged_by: Vec<u32>,
-    /// The charge of each booking.
-    pub(super) booked: Vec<u64>,
+/// The limit of each card, and the first balance of each customer.
+pub(super) const LIMIT: u32 = 10_000;
+
+/// The id of the payment `customer:key`. If the recipes changed it, a retry during their rollout would charge again.
+pub(super) fn id(payment: &str) -> String {
+    format!("{:.32x}", Sha256::digest(payment))
 }
 
 #[derive(Default)]
 struct Ledger {
-    entries: BTreeMap<String, Entry>,
-    charges: u64,
+    /// The charges of each id that the provider has seen.
+    charges: BTreeMap<String, Vec<u64>>,
+    keys: BTreeMap<String, u64>,
+    last_number: u64,
     held_process: Option<u32>,
-    has_held: bool,
-    next_answer: Option<&'static str>,
+    held: BTreeSet<String>,
+    loses_answers: bool,
+}
+
+impl Ledger {
+    fn answer(&mut self, action: &str, id: &str, cents: u32) -> String {
+        let charges = self.charges.entry(id.to_owned()).or_default();
+        if cents > LIMIT {
+            return r#""declined""#.to_owned();
+        }
+        self.last_number += 1;
+        let mut number = self.last_number;
+        if action == "charge_with_key" {
+            number = *self.keys.entry(id.to_owned()).or_insert(number);
+        }
+        if action != "number" && number == self.last_number {
+            charges.push(number);
+        }
+        if self.loses_answers {
+            return String::new();
+        }
+        format!(r#"{{"charge":{number}}}"#)
+    }
 }
 
 pub(super) struct Provider {
@@ -49,61 +72,54 @@ impl Provider {
     pub(super) fn hold(&self, process: Option<u32>) {
         self.ledger.send_modify(|ledger| {
             ledger.held_process = process;
-            ledger.has_held = false;
+            ledger.held.clear();
         });
     }
 
-    /// The next charge is made, and gets this answer instead of its number.
-    pub(super) fn answer_once(&self, answer: &'static str) {
+    /// Charges are made, but their connections close without an answer.
+    pub(super) fn lose_answers(&self, loses: bool) {
         self.ledger
-            .send_modify(|ledger| ledger.next_answer = Some(answer));
+            .send_modify(|ledger| ledger.loses_answers = loses);
     }
 
-    pub(super) async fn until_a_charge_is_held(&self) {
+    pub(super) fn expire_keys(&self) {
+        self.ledger.send_modify(|ledger| ledger.keys.clear());
+    }
+
+    pub(super) async fn until_held(&self, payments: usize) {
         let mut ledger = self.ledger.subscribe();
-        let held = timeout(4 * DEADLINE, ledger.wait_for(|ledger| ledger.has_held));
-        held.await.expect("the process charges a card").unwrap();
+        let held = ledger.wait_for(|ledger| ledger.held.len() >= payments);
+        let held = timeout(4 * DEADLINE, held).await;
+        held.expect("the process calls the provider").unwrap();
     }
 
-    pub(super) async fn until_charged(&self, id: &str) {
-        let mut ledger = self.ledger.subscribe();
-        let charged = ledger.wait_for(|ledger| ledger.entries.contains_key(id));
-        charged.await.unwrap();
+    pub(super) async fn until_called(&self, payment: &str) {
+        let (mut ledger, id) = (self.ledger.subscribe(), id(payment));
+        let called = ledger.wait_for(|ledger| ledger.charges.contains_key(&id));
+        called.await.unwrap();
     }
 
-    pub(super) fn entry(&self, id: &str) -> Entry {
-        let ledger = self.ledger.borrow();
-        ledger.entries.get(id).cloned().unwrap_or_default()
-    }
-
-    /// How often a payment was charged, and how often it was booked.
-    pub(super) fn counts(&self, id: &str) -> (usize, usize) {
-        let entry = self.entry(id);
-        (entry.charged_by.len(), entry.booked.len())
+    pub(super) fn charges(&self, payment: &str) -> Vec<u64> {
+        let charges = &self.ledger.borrow().charges;
+        charges.get(&id(payment)).cloned().unwrap_or_default()
     }
 }
 
 async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Result<()> {
     let mut line = String::new();
     BufReader::new(&mut stream).read_line(&mut line).await?;
-    let [action, id, number, process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+    let [action, id, cents, process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
         // The process was killed.
         return Ok(());
     };
-    let (mut answer, process) = (number.to_owned(), process.parse().unwrap());
+    let (mut answer, process) = (String::new(), process.parse().ok());
     ledger.send_modify(|ledger| {
-        let entry = ledger.entries.entry(id.to_owned()).or_default();
-        if action == "book" {
-            entry.booked.push(number.parse().unwrap());
-            return;
+        answer = ledger.answer(action, id, cents.parse().unwrap());
+        if ledger.held_process == process {
+            ledger.held.insert(id.to_owned());
         }
-        entry.charged_by.push(process);
-        ledger.charges += 1;
-        ledger.has_held |= ledger.held_process == Some(process);
-        let special = ledger.next_answer.take();
-        answer = special.map_or_else(|| ledger.charges.to_string(), str::to_owned);
     });
-    let may_answer = |ledger: &Ledger| action == "book" || ledger.held_process != Some(process);
+    let may_answer = |ledger: &Ledger| ledger.held_process != process;
     ledger.subscribe().wait_for(may_answer).await.unwrap();
     stream.write_all(answer.as_bytes()).await
 }

@@ -1,96 +1,234 @@
-//! The services of `docs/payments.md`, as it prints or links them.
+//! The three recipes and the services of `docs/payments.md`, as it prints or links them.
 
-use super::provider::Provider;
-use super::service::{Service, receipt};
-use lock_tests::{Fleet, RedisServer};
+use super::SECOND;
+use super::provider::{LIMIT, id};
+use super::service::{Backend, Service};
+use futures_util::future::join_all;
+use lock_tests::{DEADLINE, RedisServer, eventually_async};
+
+/// One payment for each recipe.
+const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
 
 #[test]
-fn the_page_prints_the_files_that_are_tested() {
-    let blocks = include_str!("../../../docs/payments.md").split("```rust\n");
-    let printed = blocks.skip(1).map(|rest| rest.split_once("```").unwrap().0);
+fn the_page_prints_the_code_that_is_tested() {
     let files = [
+        include_str!("../../recipes/pay.rs"),
         include_str!("../../recipes/payment.rs"),
         include_str!("../../recipes/axum.rs"),
+        include_str!("../../recipes/stop.rs"),
     ];
-    let without_title = files.map(|file| file.split_once("\n\n").unwrap().1);
-    assert_eq!(printed.collect::<Vec<_>>(), without_title);
+    let blocks = include_str!("../../../docs/payments.md").split("```rust\n");
+    let blocks = blocks.skip(1).map(|rest| rest.split_once("```").unwrap().0);
+    let items: Vec<_> = blocks.flat_map(|block| block.split("\n\n")).collect();
+    assert_eq!(items.len(), 7);
+    for item in items {
+        let whole = format!("\n\n{}\n", item.trim_end());
+        assert!(files.iter().any(|file| file.contains(&whole)), "{item}");
+    }
+}
+
+/// Deletes keys, so that a test does not have to wait until they expire.
+fn expire(backend: &Backend, pattern: &str) {
+    for server in backend.fleet.servers() {
+        for key in server.keys(pattern) {
+            let _: u64 = server.command(&["DEL", &key]);
+        }
+    }
+}
+
+fn let_a_day_pass(backend: &Backend) {
+    expire(backend, "*pay:*");
+    backend.provider.expire_keys();
+    let earlier = "UPDATE attempts SET began = began - interval '24 hours'";
+    backend.postgres.query(earlier);
+}
+
+async fn assert_charged_but_not_booked(backend: &Backend, service: &Service, payment: &str) {
+    assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
+    assert_eq!(backend.provider.charges(payment).len(), 1, "{payment}");
+    let open = format!(
+        "SELECT count(*) FROM open_attempts WHERE id = '{}'",
+        id(payment)
+    );
+    assert_eq!(backend.postgres.query(&open), "1", "{payment}");
+}
+
+/// The first two recipes complete their payments. The third leaves its payment in doubt.
+async fn assert_retries(backend: &Backend, service: &Service, [first, second, third]: [&str; 3]) {
+    for payment in [first, second] {
+        let answer = service.retry(payment).await;
+        backend.assert_paid_once(payment, answer).await;
+    }
+    assert_charged_but_not_booked(backend, service, third).await;
+    let key = format!("pay:{}", id(third));
+    assert!(backend.in_doubt().await.contains(&key));
+}
+
+#[tokio::test]
+async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let mut process = service.start().await;
+    backend.provider.hold(Some(process.pid()));
+    let payments = ["1:a", "2:a", "3:a", "2:late", "3:late"];
+    let clients = join_all(payments.map(|payment| service.pay(payment, 500)));
+    let (answers, ()) = tokio::join!(clients, async {
+        backend.provider.until_held(payments.len()).await;
+        process.kill();
+    });
+    assert!(answers.iter().all(Option::is_none), "{answers:?}");
+    let _process = service.start().await;
+    expire(&backend, "pay:*");
+    expire(&backend, "account:*");
+    assert_retries(&backend, &service, EACH).await;
+
+    let_a_day_pass(&backend);
+    for payment in ["1:a", "2:a"] {
+        let answer = service.retry(payment).await;
+        backend.assert_paid_once(payment, answer).await;
+    }
+    for payment in ["3:a", "2:late", "3:late"] {
+        assert_charged_but_not_booked(&backend, &service, payment).await;
+    }
+}
+
+#[tokio::test]
+async fn a_failed_booking_or_a_lost_answer_charges_once() {
+    let backend = Backend::start(1).await;
+    let (service, postgres) = (backend.service("axum"), &backend.postgres);
+    let _process = service.start().await;
+    postgres.query("ALTER TABLE bookings ADD CONSTRAINT broken CHECK (false) NOT VALID");
+    for payment in EACH.repeat(3) {
+        assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
+    }
+    postgres.query("ALTER TABLE bookings DROP CONSTRAINT broken");
+    assert_eq!(service.status("2:a", 900).await, Some(422));
+    assert_retries(&backend, &service, EACH).await;
+
+    let payments = ["1:b", "2:b", "3:b"];
+    backend.provider.lose_answers(true);
+    for payment in payments {
+        assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
+    }
+    backend.provider.lose_answers(false);
+    assert_retries(&backend, &service, payments).await;
+}
+
+#[tokio::test]
+async fn a_receipt_outlasts_redis_and_an_outage_of_the_database_charges_nothing() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let _process = service.start().await;
+    let answers = join_all(EACH.map(|payment| service.retry(payment))).await;
+    let_a_day_pass(&backend);
+    for (payment, first) in EACH.into_iter().zip(answers) {
+        assert_eq!(service.status(payment, 900).await, Some(422));
+        assert_eq!(service.retry(payment).await, first);
+        backend.assert_paid_once(payment, first).await;
+    }
+    drop(backend.postgres);
+    for payment in ["1:b", "2:b", "3:b"] {
+        assert_eq!(service.status(payment, 500).await, Some(503), "{payment}");
+        assert!(backend.provider.charges(payment).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_charge_is_booked_even_if_two_of_three_nodes_freeze_for_ten_seconds() {
+    let backend = Backend::start(3).await;
+    let (service, frozen) = (backend.service("axum"), &backend.fleet.servers()[1..]);
+    let process = service.start().await;
+    backend.provider.hold(Some(process.pid()));
+    let clients = join_all(EACH.map(|payment| service.pay(payment, 500)));
+    let (answers, ()) = tokio::join!(clients, async {
+        backend.provider.until_held(EACH.len()).await;
+        frozen.iter().for_each(RedisServer::pause);
+        // The locks end after eight seconds.
+        tokio::time::sleep(10 * SECOND).await;
+        backend.provider.hold(None);
+        frozen.iter().for_each(RedisServer::resume);
+    });
+    assert_eq!(answers[0].as_ref().unwrap().0, 500);
+    assert_eq!(backend.booking("1:a").await, None);
+    for (payment, first) in EACH.into_iter().zip(answers).skip(1) {
+        backend.assert_paid_once(payment, first).await;
+    }
+    for payment in EACH {
+        let answer = service.retry(payment).await;
+        backend.assert_paid_once(payment, answer).await;
+    }
+    eventually_async(DEADLINE, "no key is in doubt", || async {
+        backend.in_doubt().await.is_empty()
+    })
+    .await;
 }
 
 async fn hang_up_and_rollout(framework: &'static str) {
-    let (fleet, provider) = (Fleet::start(3), Provider::start().await);
-    let [old, new] = [(); 2].map(|()| Service::new(framework, &fleet, &provider));
+    let backend = Backend::start(1).await;
+    let provider = &backend.provider;
+    let [old, new] = [(); 2].map(|()| backend.service(framework));
     let _new_process = new.start().await;
     // An open connection keeps a server running, so the two cases cannot share a process.
-    for (id, charge, hangs_up) in [("7:gone", 2, true), ("7:waits", 3, false)] {
+    for (payments, hangs_up) in [(EACH, true), (["1:b", "2:b", "3:b"], false)] {
         let mut process = old.start().await;
         provider.hold(Some(process.pid()));
-        let client = async {
+        let clients = join_all(payments.map(async |payment| {
             if hangs_up {
-                assert_eq!(old.hang_up(id, 500, &provider).await, None);
+                assert_eq!(old.hang_up(payment, provider).await, None);
             } else {
-                assert_eq!(old.pay(id, 500).await, Some(receipt(charge)));
+                let answer = old.pay(payment, 500).await;
+                backend.assert_paid_once(payment, answer).await;
             }
-        };
+        }));
         let rollout = async {
-            provider.until_a_charge_is_held().await;
+            provider.until_held(payments.len()).await;
             process.terminate();
+            old.until_closed().await;
             if hangs_up {
-                // The payment keeps its lock for all the time that this retry waits.
-                assert_eq!(new.status(id, 500).await, Some(429));
+                // Each payment keeps its lock for all the time that its retry waits.
+                let retries = join_all(payments.map(|payment| new.status(payment, 500)));
+                let statuses = tokio::join!(retries, new.status("1:same-balance", LIMIT));
+                assert_eq!(statuses, (vec![Some(429); 3], Some(429)));
             }
-            old.until_status(503).await;
             provider.hold(None);
             assert!(process.finish().await.0.success());
         };
-        tokio::join!(client, rollout);
-        assert_eq!(new.pay(id, 500).await, Some(receipt(charge)));
-        assert_eq!(provider.counts(id), (1, 1));
-    }
-}
-
-async fn failures(framework: &'static str) {
-    let (fleet, provider) = (Fleet::start(3), Provider::start().await);
-    let service = Service::new(framework, &fleet, &provider);
-    let process = service.start().await;
-    for (failure, status, charge) in [("panic", None, 3), ("error", Some(500), 5)] {
-        let id = &format!("7:{failure}");
-        provider.answer_once(failure);
-        assert_eq!(service.status(id, 500).await, status);
-        for _ in 0..2 {
-            assert_eq!(service.pay(id, 500).await, Some(receipt(charge)));
+        tokio::join!(clients, rollout);
+        for payment in payments {
+            assert!(backend.booking(payment).await.is_some(), "{payment}");
+            let answer = new.retry(payment).await;
+            backend.assert_paid_once(payment, answer).await;
         }
-        assert_eq!(provider.counts(id), (2, 1));
     }
-    provider.hold(Some(process.pid()));
-    let locks = fleet.patient_manager().await;
-    let (status, ()) = tokio::join!(service.status("7:lost", 500), async {
-        provider.until_a_charge_is_held().await;
-        assert!(
-            locks
-                .force_release("pay:7:lost")
-                .await
-                .unwrap()
-                .is_complete()
-        );
-    });
-    assert_eq!((status, provider.counts("7:lost")), (Some(500), (1, 0)));
-    provider.hold(None);
-    assert_eq!(service.pay("7:lost", 500).await, Some(receipt(7)));
+    assert_eq!(new.status("1:same-balance", LIMIT).await, Some(402));
 }
 
-async fn refusals(framework: &'static str) {
-    let (fleet, provider) = (Fleet::start(3), Provider::start().await);
-    let service = Service::new(framework, &fleet, &provider);
+async fn keys_and_refusals(framework: &'static str) {
+    let backend = Backend::start(1).await;
+    let service = backend.service(framework);
     let _process = service.start().await;
-    assert_eq!(service.pay("7:a", 500).await, Some(receipt(2)));
-    assert_eq!(service.pay("8:a", 500).await, Some(receipt(3)));
-    assert_eq!(service.status("7:a", 900).await, Some(422));
-    assert_eq!(provider.counts("7:a"), (1, 1));
-    fleet.servers()[1..].iter().for_each(RedisServer::kill);
-    let long = format!("7:{}", "k".repeat(2000));
-    for (id, status) in [("7:", 400), (&long, 400), ("x:a", 401), ("7:b", 503)] {
-        assert_eq!(service.status(id, 500).await, Some(status), "{id}");
-        assert_eq!(provider.counts(id), (0, 0));
+    let longest = "k".repeat(255);
+    for customer in 1..=3 {
+        // The provider has this charge under an id of 32 characters.
+        let payment = &format!("{customer}:{longest}");
+        let first = service.retry(payment).await;
+        let quoted = service.retry(&format!("{customer}:\"{longest}\"")).await;
+        assert_eq!(quoted, first);
+        backend.assert_paid_once(payment, first).await;
+        assert_eq!(service.status(payment, 900).await, Some(422));
+        for _ in 0..2 {
+            let declined = service.status(&format!("{customer}:b"), LIMIT + 1).await;
+            assert_eq!(declined, Some(402));
+        }
+    }
+    backend.fleet.servers()[0].kill();
+    let too_long = format!("2:{longest}k");
+    let invalid = ["2:", "2:\"\"", &too_long].map(|payment| (payment, 400));
+    let outage = EACH.map(|payment| (payment, 503));
+    for (payment, status) in invalid.into_iter().chain(outage).chain([("x:a", 401)]) {
+        assert_eq!(service.status(payment, 500).await, Some(status));
+        assert!(backend.provider.charges(payment).is_empty());
+        assert_eq!(backend.booking(payment).await, None);
     }
 }
 
@@ -103,13 +241,13 @@ macro_rules! tests_of {
             }
 
             #[tokio::test]
-            async fn after_a_panic_an_error_or_a_lost_lock_the_provider_gets_the_same_id() {
-                super::failures(stringify!($framework)).await;
+            async fn a_rollout_under_load_gives_no_503() {
+                crate::payments::rush::rollout(stringify!($framework)).await;
             }
 
             #[tokio::test]
-            async fn a_refused_request_gets_its_status_and_is_not_charged() {
-                super::refusals(stringify!($framework)).await;
+            async fn keys_are_checked_and_each_refusal_has_its_status() {
+                super::keys_and_refusals(stringify!($framework)).await;
             }
         }
     )+};

@@ -1,166 +1,183 @@
-//! A thousand payments over HTTP, while clients hang up, services are replaced, and a lock node dies.
+//! Many payments, which are each sent three times, while clients hang up and processes stop.
 
-use super::provider::Provider;
-use super::service::{Answer, Service, receipt};
+use super::provider::id;
+use super::service::{Answer, Backend, Service};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use lock_tests::processes::Peer;
-use lock_tests::{DEADLINE, Fleet, eventually_async};
+use lock_tests::{Disk, RedisServer};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::sleep;
 
-const PAYMENTS: usize = 1000;
-/// One process is replaced in each round.
-const ROUND: usize = 200;
-const AT_ONCE: usize = 16;
+/// A held payment from the balance keeps one of the ten connections of its pool.
+const AT_ONCE: usize = 8;
 
-/// Ten customers use the same keys.
-fn id(payment: usize) -> String {
-    format!("{}:k{}", payment % 10, payment / 10)
-}
+/// A client in a storm waits so long for its answer, once the provider is called.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 struct Rush {
-    provider: Provider,
-    services: [Service; 2],
+    backend: Backend,
+    recipes: &'static [usize],
     /// The first successful answer of each payment.
-    answers: RefCell<BTreeMap<usize, Answer>>,
+    receipts: RefCell<BTreeMap<usize, Answer>>,
 }
 
 impl Rush {
-    /// Returns whether the answer is a success.
-    fn check(&self, payment: usize, answer: Option<Answer>) -> bool {
-        let Some(answer) = answer.filter(|(status, _)| ![429, 503].contains(status)) else {
-            return false;
-        };
-        assert_eq!(answer.0, 200, "payment {payment}: {answer:?}");
-        let mut answers = self.answers.borrow_mut();
-        let first = answers.entry(payment).or_insert_with(|| answer.clone());
-        assert_eq!(*first, answer, "payment {payment}");
-        true
+    async fn start(nodes: usize, recipes: &'static [usize]) -> Self {
+        let backend = Backend::start(nodes).await;
+        backend.fleet.bootstrap().await;
+        Self {
+            backend,
+            recipes,
+            receipts: RefCell::default(),
+        }
     }
 
-    /// The bits of `payment` choose the service of each request, and whether its client hangs up.
-    async fn send_three_times(&self, payment: usize) {
-        let requests = (0..3).map(|copy| async move {
-            let service = &self.services[(payment >> copy) & 1];
-            let answer = if (payment >> (3 + copy)) & 1 == 0 {
-                service.hang_up(&id(payment), 500, &self.provider).await
-            } else {
-                service.pay(&id(payment), 500).await
+    /// All customers use the same key.
+    fn name(&self, payment: usize) -> String {
+        let recipe = self.recipes[payment % self.recipes.len()];
+        format!("{}:k", payment * 10 + recipe)
+    }
+
+    /// Returns the status. All receipts of a payment must be equal.
+    fn check(&self, payment: usize, answer: Option<Answer>) -> Option<u16> {
+        let answer = answer?;
+        if answer.0 == 200 {
+            let mut receipts = self.receipts.borrow_mut();
+            let first = receipts.entry(payment).or_insert_with(|| answer.clone());
+            assert_eq!(*first, answer, "payment {payment}");
+        }
+        Some(answer.0)
+    }
+
+    /// Sends each payment once to each service, and does not wait for charges that are held.
+    async fn send(&self, payments: Range<usize>, services: [&Service; 3]) {
+        let clients = stream::iter(payments).for_each_concurrent(AT_ONCE, async |payment| {
+            let name = &self.name(payment);
+            let requests = join_all(
+                services.map(async |service| self.check(payment, service.pay(name, 500).await)),
+            );
+            let impatience = async {
+                self.backend.provider.until_called(name).await;
+                sleep(PATIENCE).await;
             };
-            self.check(payment, answer)
+            tokio::select! {
+                _ = requests => {}
+                () = impatience => {}
+            }
         });
-        if !join_all(requests).await.contains(&true) {
-            self.retry(payment).await;
-        }
+        clients.await;
     }
 
-    async fn retry(&self, payment: usize) {
-        let mut turn = payment;
-        eventually_async(6 * DEADLINE, "a retry succeeds", || {
-            turn += 1;
-            let service = &self.services[turn % 2];
-            async move { self.check(payment, service.pay(&id(payment), 500).await) }
-        })
-        .await;
-    }
-
-    /// Returns the payments that were running in the process: it has charged them, and no client has their answer.
-    fn running_in(&self, process: u32, unanswered: Vec<usize>) -> impl Iterator<Item = usize> {
-        unanswered
-            .into_iter()
-            .filter(move |payment| self.provider.entry(&id(*payment)).charged_by[0] == process)
-    }
-
-    /// Returns the payments that had no answer at a `SIGKILL`.
-    async fn stop(&self, service: &Service, process: &mut Peer, kills: bool) -> Vec<usize> {
-        let mut unanswered = Vec::new();
-        if kills {
-            process.kill();
-            let answers = self.answers.borrow();
-            unanswered.extend((0..PAYMENTS).filter(|payment| !answers.contains_key(payment)));
-        } else {
-            process.terminate();
-            service.until_status(503).await;
-        }
-        self.provider.hold(None);
-        assert_eq!(process.finish().await.0.success(), !kills);
-        unanswered
+    /// Returns the last answer of each payment.
+    async fn retry(&self, payments: Range<usize>, service: &Service) -> Vec<Option<Answer>> {
+        let answers = stream::iter(payments).map(async |payment| {
+            let answer = service.retry(&self.name(payment)).await;
+            self.check(payment, answer.clone());
+            answer
+        });
+        answers.buffered(AT_ONCE).collect().await
     }
 }
 
-/// Returns how many payments were charged twice.
-async fn run(rounds_with_sigkill: &[usize]) -> usize {
-    let (fleet, provider) = (Fleet::start(5), Provider::start().await);
-    fleet.bootstrap().await;
-    let services = [(); 2].map(|()| Service::new("axum", &fleet, &provider));
+/// One of two processes gets `SIGTERM`, while some of its requests run and others wait for their locks.
+pub(super) async fn rollout(framework: &'static str) {
+    const PAYMENTS: usize = 48;
+    let rush = Rush::start(1, &[1, 2, 3]).await;
+    let provider = &rush.backend.provider;
+    let services = [(); 2].map(|()| rush.backend.service(framework));
     let mut processes = join_all(services.iter().map(Service::start)).await;
-    let rush = Rush {
-        provider,
-        services,
-        answers: RefCell::default(),
-    };
-    let mut may_repeat = Vec::new();
-    for round in 0..PAYMENTS / ROUND {
-        let (service, process) = (&rush.services[round % 2], &mut processes[round % 2]);
-        let (pid, payments) = (process.pid(), round * ROUND..(round + 1) * ROUND);
-        let clients = stream::iter(payments.clone()).for_each_concurrent(AT_ONCE, |payment| {
-            // So the signal always finds payments between their charge and their booking.
-            if payment % ROUND == ROUND / 4 {
-                rush.provider.hold(Some(pid));
-            }
-            rush.send_three_times(payment)
-        });
-        let faults = async {
-            rush.provider.until_a_charge_is_held().await;
-            if round == 2 {
-                fleet.servers()[0].kill();
-            }
-            let unanswered = rush
-                .stop(service, process, rounds_with_sigkill.contains(&round))
-                .await;
-            *process = service.start().await;
-            unanswered
-        };
-        let ((), mut unanswered) = tokio::join!(clients, faults);
-        unanswered.retain(|payment| payments.contains(payment));
-        may_repeat.extend(rush.running_in(pid, unanswered));
-    }
-    stream::iter(0..PAYMENTS)
-        .for_each_concurrent(AT_ONCE, |payment| rush.retry(payment))
-        .await;
-
-    let mut repeats = 0;
-    for payment in 0..PAYMENTS {
-        let entry = rush.provider.entry(&id(payment));
-        let allowed = 1..=1 + usize::from(may_repeat.contains(&payment));
-        for count in [entry.charged_by.len(), entry.booked.len()] {
-            assert!(allowed.contains(&count), "payment {payment}: {entry:?}");
+    let old = processes[0].pid();
+    let clients = stream::iter(0..PAYMENTS).for_each_concurrent(AT_ONCE, async |payment| {
+        if payment == PAYMENTS / 4 {
+            provider.hold(Some(old));
         }
-        let answer = &rush.answers.borrow()[&payment];
-        assert!(
-            entry
-                .booked
-                .iter()
-                .any(|charge| receipt(*charge) == *answer),
-            "{answer:?} {entry:?}"
-        );
-        repeats += entry.charged_by.len() - 1;
+        let name = &rush.name(payment);
+        // Some payments only go to the old process. The others also wait in the new one.
+        let requests = [0, 0, payment % 2].map(|service| services[service].pay(name, 500));
+        for answer in join_all(requests).await {
+            let status = rush.check(payment, answer);
+            assert!(matches!(status, None | Some(200 | 429)), "{status:?}");
+        }
+    });
+    tokio::join!(clients, async {
+        provider.until_held(AT_ONCE / 2).await;
+        processes[0].terminate();
+        services[0].until_closed().await;
+        provider.hold(None);
+        assert!(processes[0].finish().await.0.success());
+    });
+    let answers = rush.retry(0..PAYMENTS, &services[1]).await;
+    for (payment, answer) in answers.into_iter().enumerate() {
+        let name = rush.name(payment);
+        rush.backend.assert_paid_once(&name, answer).await;
     }
-    repeats
+}
+
+/// Returns how many payments have a charge and are in doubt.
+async fn storm() -> usize {
+    const PAYMENTS: usize = 1000;
+    let rush = Rush::start(5, &[3, 3, 2]).await;
+    let (backend, provider) = (&rush.backend, &rush.backend.provider);
+    let minority = &backend.fleet.servers()[..2];
+    let [frozen, killed, healthy] = &[(); 3].map(|()| backend.service("axum"));
+    let (mut frozen_process, mut killed_process, _healthy_process) =
+        tokio::join!(frozen.start(), killed.start(), healthy.start());
+    rush.send(0..100, [frozen, killed, healthy]).await;
+
+    // So each signal finds payments between their charge and their booking.
+    provider.hold(Some(frozen_process.pid()));
+    rush.send(100..106, [frozen; 3]).await;
+    frozen_process.pause();
+    provider.hold(None);
+    for (round, first) in [106, 400, 700].into_iter().enumerate() {
+        provider.hold(Some(killed_process.pid()));
+        rush.send(first..first + 6, [killed; 3]).await;
+        let end = [400, 700, PAYMENTS][round];
+        let clients = rush.send(first + 6..end, [healthy, killed, healthy]);
+        tokio::join!(clients, async {
+            provider.until_held(8).await;
+            killed_process.kill();
+            provider.hold(None);
+            match round {
+                0 => minority.iter().for_each(RedisServer::pause),
+                1 => minority.iter().for_each(RedisServer::resume),
+                _ => drop(join_all(minority.iter().map(|node| node.restart(Disk::Lose))).await),
+            }
+            killed_process = killed.start().await;
+        });
+    }
+    // These retries get the locks of the frozen process, which then continues its payments.
+    let answers = rush.retry(100..106, healthy).await;
+    assert!(answers.iter().flatten().any(|answer| answer.0 == 500));
+    frozen_process.resume();
+    frozen_process.terminate();
+    assert!(frozen_process.finish().await.0.success());
+
+    let answers = rush.retry(0..PAYMENTS, healthy).await;
+    let (in_doubt, mut unbooked) = (backend.in_doubt().await, 0);
+    for (payment, answer) in answers.into_iter().enumerate() {
+        let name = rush.name(payment);
+        if name.contains("3:") && matches!(answer, Some((500, _))) {
+            let charges = provider.charges(&name).len();
+            assert!(charges <= 1, "{name}: {charges} charges");
+            assert!(in_doubt.contains(&format!("pay:{}", id(&name))), "{name}");
+            assert!(!rush.receipts.borrow().contains_key(&payment), "{name}");
+            unbooked += charges;
+        } else {
+            backend.assert_paid_once(&name, answer).await;
+        }
+    }
+    unbooked
 }
 
 mod heavy {
-    use super::{AT_ONCE, run};
-
     #[tokio::test]
-    async fn with_sigterm_each_payment_is_charged_and_booked_once() {
-        assert_eq!(run(&[]).await, 0);
-    }
-
-    #[tokio::test]
-    async fn with_sigkill_only_payments_that_ran_in_the_killed_process_repeat() {
-        let repeats = run(&[0, 3]).await;
-        assert!((2..=2 * AT_ONCE).contains(&repeats), "{repeats}");
+    async fn no_card_is_charged_twice_and_each_charge_has_a_receipt_or_is_in_doubt() {
+        let in_doubt = super::storm().await;
+        // Each of the three kills has hit charges of the third recipe, and most payments were not hit.
+        assert!((3..200).contains(&in_doubt), "{in_doubt}");
     }
 }

@@ -1,67 +1,124 @@
-//! A process of a service in `tests/recipes`, and its client.
+//! A service of `tests/recipes` with its servers, and its client.
+//!
+//! A payment is named `customer:key`. The last digit of the customer is the number of its recipe.
 
-use super::provider::Provider;
+use super::provider::{Provider, id};
 use lock_tests::http::{try_answer, try_send};
 use lock_tests::port::ReservedPort;
 use lock_tests::processes::{Peer, example};
-use lock_tests::{DEADLINE, Fleet, eventually_async};
+use lock_tests::{DEADLINE, Fleet, Postgres, eventually_async};
+use sqlx::PgPool;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// The status and the body.
 pub(super) type Answer = (u16, String);
 
-pub(super) fn receipt(charge: u64) -> Answer {
-    (200, format!(r#"{{"charge":{charge}}}"#))
+const PROBE: &str = "1000002:probe";
+
+/// The servers that all services of a test share.
+pub(super) struct Backend {
+    pub(super) fleet: Fleet,
+    pub(super) provider: Provider,
+    pub(super) postgres: Postgres,
+    db: PgPool,
+}
+
+impl Backend {
+    pub(super) async fn start(nodes: usize) -> Self {
+        let postgres = Postgres::start();
+        postgres.query(include_str!("../../recipes/schema.sql"));
+        Self {
+            fleet: Fleet::start(nodes),
+            provider: Provider::start().await,
+            db: PgPool::connect(&postgres.url()).await.unwrap(),
+            postgres,
+        }
+    }
+
+    pub(super) fn service(&self, framework: &'static str) -> Service {
+        Service {
+            framework,
+            port: ReservedPort::new(),
+            variables: [
+                ("PROVIDER", self.provider.address.clone()),
+                ("DATABASE_URL", self.postgres.url()),
+                ("LOCK_NODES", self.fleet.lock_nodes()),
+            ],
+        }
+    }
+
+    pub(super) async fn booking(&self, payment: &str) -> Option<String> {
+        let receipt = sqlx::query_scalar("SELECT receipt FROM bookings WHERE id = $1");
+        let receipt = receipt.bind(id(payment)).fetch_optional(&self.db);
+        receipt.await.unwrap()
+    }
+
+    /// The answer is the booked receipt. Unless the payment is from the balance, that receipt has its only charge.
+    pub(super) async fn assert_paid_once(&self, payment: &str, answer: Option<Answer>) {
+        let Some((200, receipt)) = answer else {
+            panic!("{payment}: {answer:?}");
+        };
+        let booking = self.booking(payment).await;
+        assert_eq!(booking.as_ref(), Some(&receipt), "{payment}");
+        if !payment.contains("1:") {
+            let charges = self.provider.charges(payment).into_iter();
+            let receipts: Vec<_> = charges.map(|n| format!(r#"{{"charge":{n}}}"#)).collect();
+            assert_eq!(receipts, [receipt], "{payment}");
+        }
+    }
+
+    /// The keys that an operator sees as in doubt.
+    pub(super) async fn in_doubt(&self) -> Vec<String> {
+        let locks = self.fleet.patient_manager().await;
+        let listing = locks.list("pay:", 10_000).await.unwrap();
+        assert!(!listing.is_truncated);
+        let doubtful = listing.locks.iter().filter(|lock| lock.doubt.is_some());
+        doubtful.map(|lock| lock.key.to_string()).collect()
+    }
 }
 
 /// It keeps its address when its process is replaced.
 pub(super) struct Service {
     framework: &'static str,
     port: ReservedPort,
-    nodes: String,
-    provider: String,
+    variables: [(&'static str, String); 3],
 }
 
 impl Service {
-    pub(super) fn new(framework: &'static str, fleet: &Fleet, provider: &Provider) -> Self {
-        Self {
-            framework,
-            port: ReservedPort::new(),
-            nodes: fleet.lock_nodes(),
-            provider: provider.address.clone(),
-        }
-    }
-
     /// Returns when the process can make payments.
     pub(super) async fn start(&self) -> Peer {
         let mut command = example(&format!("recipe_{}", self.framework));
         command
+            .envs(self.variables.clone())
             .env("LISTEN", self.port.address().to_string())
-            .env("PROVIDER", &self.provider)
-            .env("LOCK_NODES", &self.nodes)
             .env("LOCK_NODE_TIMEOUT_MS", "2000");
         let process = Peer::start(command);
-        self.until_status(200).await;
+        eventually_async(2 * DEADLINE, "a payment succeeds", || async {
+            self.status(PROBE, 1).await == Some(200)
+        })
+        .await;
         process
     }
 
-    /// Repeats one payment, which gets charge 1.
-    pub(super) async fn until_status(&self, status: u16) {
-        eventually_async(
-            2 * DEADLINE,
-            &format!("a payment gets {status}"),
-            || async { self.status("0:probe", 1).await == Some(status) },
-        )
+    /// Waits until new requests get no answer. Until then, none gets 503.
+    pub(super) async fn until_closed(&self) {
+        eventually_async(DEADLINE, "the server closes", || async {
+            // tonic keeps its port open, but accepts no connection.
+            let status = timeout(Duration::from_secs(1), self.status(PROBE, 1)).await;
+            assert_ne!(status, Ok(Some(503)));
+            !matches!(status, Ok(Some(_)))
+        })
         .await;
     }
 
-    pub(super) async fn status(&self, id: &str, cents: u64) -> Option<u16> {
-        Some(self.pay(id, cents).await?.0)
+    pub(super) async fn status(&self, payment: &str, cents: u32) -> Option<u16> {
+        Some(self.pay(payment, cents).await?.0)
     }
 
-    /// `id` is `customer:key`. Returns `None` if the connection ends without an answer. Dropping the future hangs up.
-    pub(super) async fn pay(&self, id: &str, cents: u64) -> Option<Answer> {
-        let (customer, key) = id.split_once(':').unwrap();
+    /// Returns `None` if the connection ends without an answer. Dropping the future hangs up.
+    pub(super) async fn pay(&self, payment: &str, cents: u32) -> Option<Answer> {
+        let (customer, key) = payment.split_once(':').unwrap();
         let address = self.port.address().to_string();
         if self.framework == "tonic" {
             let mut client = example("recipe_tonic_client");
@@ -79,20 +136,29 @@ impl Service {
         socket2::SockRef::from(&stream)
             .set_linger(Some(Duration::ZERO))
             .ok()?;
+        // A test may hold the charge for longer than `try_answer` waits.
+        timeout(3 * DEADLINE, stream.readable()).await.ok()?.ok()?;
         let response = try_answer(stream).await.ok()?;
+        if response.status == 429 {
+            assert_eq!(response.header("retry-after"), Some("1"));
+        }
         Some((response.status, response.body))
     }
 
-    /// Hangs up as soon as the card is charged.
-    pub(super) async fn hang_up(
-        &self,
-        id: &str,
-        cents: u64,
-        provider: &Provider,
-    ) -> Option<Answer> {
+    /// Hangs up as soon as the provider is called.
+    pub(super) async fn hang_up(&self, payment: &str, provider: &Provider) -> Option<Answer> {
         tokio::select! {
-            answer = self.pay(id, cents) => answer,
-            () = provider.until_charged(id) => None,
+            answer = self.pay(payment, 500) => answer,
+            () = provider.until_called(payment) => None,
         }
+    }
+
+    /// Repeats a payment while its answer asks for that.
+    pub(super) async fn retry(&self, payment: &str) -> Option<Answer> {
+        let answer = eventually_async(4 * DEADLINE, "a retry gets an answer", || async {
+            let answer = self.pay(payment, 500).await;
+            answer.filter(|(status, _)| ![429, 503].contains(status))
+        });
+        Some(answer.await)
     }
 }

@@ -1,0 +1,43 @@
+//! The order in which all services of `docs/payments.md` stop.
+
+use std::io;
+use std::time::Duration;
+
+use lock_runtime::LockManager;
+use tokio::signal;
+use tokio::time::{Instant, sleep_until};
+
+/// Kubernetes kills the process 30 seconds after `SIGTERM`.
+const GRACE: Duration = Duration::from_secs(25);
+
+/// Ends after `SIGTERM`, or Ctrl-C on Windows.
+pub(crate) fn sigterm() -> io::Result<impl Future<Output = ()>> {
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_c()?;
+    Ok(async move {
+        terminate.recv().await;
+    })
+}
+
+/// Runs a server that stops at `SIGTERM`, and then shuts the locks down. Both together have the time of `GRACE`.
+pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error>>(
+    server: impl IntoFuture<Output = Result<(), E>>,
+    locks: &LockManager,
+) -> anyhow::Result<()> {
+    let (signal, mut deadline) = (sigterm()?, None);
+    let too_late = async {
+        signal.await;
+        sleep_until(*deadline.insert(Instant::now() + GRACE)).await;
+    };
+    let outcome = tokio::select! {
+        outcome = server => outcome.map_err(Into::into),
+        () = too_late => Ok(()),
+    };
+    // Payments whose clients have hung up may still run.
+    let left = deadline.map_or(GRACE, |deadline| deadline - Instant::now());
+    let stopped = locks.shutdown(left).await.stopped;
+    anyhow::ensure!(stopped == 0, "{stopped} payments were stopped halfway");
+    outcome
+}
