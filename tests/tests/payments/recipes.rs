@@ -225,11 +225,13 @@ async fn keys_and_refusals(framework: &'static str) {
     let too_long = format!("2:{longest}k");
     let invalid = ["2:", "2:\"\"", &too_long].map(|payment| (payment, 400));
     let outage = EACH.map(|payment| (payment, 503));
-    for (payment, status) in invalid.into_iter().chain(outage).chain([("x:a", 401)]) {
+    let refusals = invalid.into_iter().chain(outage).chain([("x:a", 401)]);
+    join_all(refusals.map(async |(payment, status)| {
         assert_eq!(service.status(payment, 500).await, Some(status));
         assert!(backend.provider.charges(payment).is_empty());
         assert_eq!(backend.booking(payment).await, None);
-    }
+    }))
+    .await;
 }
 
 macro_rules! tests_of {

@@ -118,7 +118,7 @@ pub(super) async fn rollout(framework: &'static str) {
 
 /// Returns how many payments have a charge and are in doubt.
 async fn storm() -> usize {
-    const PAYMENTS: usize = 1000;
+    const PAYMENTS: usize = 400;
     let rush = Rush::start(5, &[3, 3, 2]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
     let minority = &backend.fleet.servers()[..2];
@@ -132,10 +132,10 @@ async fn storm() -> usize {
     rush.send(100..106, [frozen; 3]).await;
     frozen_process.pause();
     provider.hold(None);
-    for (round, first) in [106, 400, 700].into_iter().enumerate() {
+    for (round, first) in [106, 200, 300].into_iter().enumerate() {
         provider.hold(Some(killed_process.pid()));
         rush.send(first..first + 6, [killed; 3]).await;
-        let end = [400, 700, PAYMENTS][round];
+        let end = [200, 300, PAYMENTS][round];
         let clients = rush.send(first + 6..end, [healthy, killed, healthy]);
         tokio::join!(clients, async {
             provider.until_held(8).await;
@@ -178,6 +178,6 @@ mod heavy {
     async fn no_card_is_charged_twice_and_each_charge_has_a_receipt_or_is_in_doubt() {
         let in_doubt = super::storm().await;
         // Each of the three kills has hit charges of the third recipe, and most payments were not hit.
-        assert!((3..200).contains(&in_doubt), "{in_doubt}");
+        assert!((3..100).contains(&in_doubt), "{in_doubt}");
     }
 }

@@ -6,7 +6,7 @@ use super::provider::{Provider, id};
 use lock_tests::http::{try_answer, try_send};
 use lock_tests::port::ReservedPort;
 use lock_tests::processes::{Peer, example};
-use lock_tests::{DEADLINE, Fleet, Postgres, eventually_async};
+use lock_tests::{DEADLINE, Fleet, Postgres, RedisServer, eventually_async};
 use sqlx::PgPool;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -29,7 +29,7 @@ impl Backend {
         let postgres = Postgres::start();
         postgres.query(include_str!("../../recipes/schema.sql"));
         Self {
-            fleet: Fleet::start(nodes),
+            fleet: Fleet::of((0..nodes).map(|_| RedisServer::options().also_permitted("+scan"))),
             provider: Provider::start().await,
             db: PgPool::connect(&postgres.url()).await.unwrap(),
             postgres,
