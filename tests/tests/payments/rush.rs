@@ -4,18 +4,19 @@ use super::provider::id;
 use super::service::{Answer, Backend, Service};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use lock_tests::processes::Peer;
 use lock_tests::{Disk, RedisServer};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// A held payment from the balance keeps one of the ten connections of its pool.
 const AT_ONCE: usize = 8;
 
-/// A client in a storm waits so long for its answer, once the provider is called.
-const PATIENCE: Duration = Duration::from_millis(200);
+/// A client in a storm hangs up after this time.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 struct Rush {
     backend: Backend,
@@ -52,23 +53,29 @@ impl Rush {
         Some(answer.0)
     }
 
-    /// Sends each payment once to each service, and does not wait for charges that are held.
+    /// Sends each payment once to each service.
     async fn send(&self, payments: Range<usize>, services: [&Service; 3]) {
         let clients = stream::iter(payments).for_each_concurrent(AT_ONCE, async |payment| {
             let name = &self.name(payment);
-            let requests = join_all(
-                services.map(async |service| self.check(payment, service.pay(name, 500).await)),
-            );
-            let impatience = async {
-                self.backend.provider.until_called(name).await;
-                sleep(PATIENCE).await;
-            };
-            tokio::select! {
-                _ = requests => {}
-                () = impatience => {}
-            }
+            let requests =
+                services.map(async |service| self.check(payment, service.pay(name, 500).await));
+            drop(timeout(PATIENCE, join_all(requests)).await);
         });
         clients.await;
+    }
+
+    /// Leaves six payments in the process, between their charge and their booking.
+    async fn charge_six(&self, first: usize, service: &Service, process: &Peer) {
+        let provider = &self.backend.provider;
+        provider.hold(Some(process.pid()));
+        let clients = (first..first + 6).map(async |payment| {
+            let name = self.name(payment);
+            tokio::select! {
+                _ = service.retry(&name) => {}
+                () = provider.until_called(&name) => {}
+            }
+        });
+        join_all(clients).await;
     }
 
     /// Returns the last answer of each payment.
@@ -118,27 +125,23 @@ pub(super) async fn rollout(framework: &'static str) {
 
 /// Returns how many payments have a charge and are in doubt.
 async fn storm() -> usize {
-    const PAYMENTS: usize = 400;
+    const PAYMENTS: usize = 300;
+    const ROUND: usize = 80;
     let rush = Rush::start(5, &[3, 3, 2]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
     let minority = &backend.fleet.servers()[..2];
     let [frozen, killed, healthy] = &[(); 3].map(|()| backend.service("axum"));
     let (mut frozen_process, mut killed_process, _healthy_process) =
         tokio::join!(frozen.start(), killed.start(), healthy.start());
-    rush.send(0..100, [frozen, killed, healthy]).await;
-
-    // So each signal finds payments between their charge and their booking.
-    provider.hold(Some(frozen_process.pid()));
-    rush.send(100..106, [frozen; 3]).await;
+    rush.send(0..54, [frozen, killed, healthy]).await;
+    rush.charge_six(54, frozen, &frozen_process).await;
     frozen_process.pause();
-    provider.hold(None);
-    for (round, first) in [106, 200, 300].into_iter().enumerate() {
-        provider.hold(Some(killed_process.pid()));
-        rush.send(first..first + 6, [killed; 3]).await;
-        let end = [200, 300, PAYMENTS][round];
-        let clients = rush.send(first + 6..end, [healthy, killed, healthy]);
+    for (round, first) in (60..PAYMENTS).step_by(ROUND).enumerate() {
+        rush.charge_six(first, killed, &killed_process).await;
+        let clients = rush.send(first + 6..first + ROUND, [healthy, killed, healthy]);
         tokio::join!(clients, async {
-            provider.until_held(8).await;
+            // The kill also hits other payments, each at a random step.
+            sleep(Duration::from_millis(fastrand::u64(20..200))).await;
             killed_process.kill();
             provider.hold(None);
             match round {
@@ -150,7 +153,7 @@ async fn storm() -> usize {
         });
     }
     // These retries get the locks of the frozen process, which then continues its payments.
-    let answers = rush.retry(100..106, healthy).await;
+    let answers = rush.retry(54..60, healthy).await;
     assert!(answers.iter().flatten().any(|answer| answer.0 == 500));
     frozen_process.resume();
     frozen_process.terminate();

@@ -37,6 +37,12 @@ impl Backend {
     }
 
     pub(super) fn service(&self, framework: &'static str) -> Service {
+        // Only tests with several nodes freeze some of them, and then wait for this time.
+        let node_timeout_ms = if self.fleet.servers().len() == 1 {
+            5000
+        } else {
+            2000
+        };
         Service {
             framework,
             port: ReservedPort::new(),
@@ -44,6 +50,7 @@ impl Backend {
                 ("PROVIDER", self.provider.address.clone()),
                 ("DATABASE_URL", self.postgres.url()),
                 ("LOCK_NODES", self.fleet.lock_nodes()),
+                ("LOCK_NODE_TIMEOUT_MS", node_timeout_ms.to_string()),
             ],
         }
     }
@@ -82,7 +89,7 @@ impl Backend {
 pub(super) struct Service {
     framework: &'static str,
     port: ReservedPort,
-    variables: [(&'static str, String); 3],
+    variables: [(&'static str, String); 4],
 }
 
 impl Service {
@@ -91,8 +98,7 @@ impl Service {
         let mut command = example(&format!("recipe_{}", self.framework));
         command
             .envs(self.variables.clone())
-            .env("LISTEN", self.port.address().to_string())
-            .env("LOCK_NODE_TIMEOUT_MS", "2000");
+            .env("LISTEN", self.port.address().to_string());
         let process = Peer::start(command);
         eventually_async(2 * DEADLINE, "a payment succeeds", || async {
             self.status(PROBE, 1).await == Some(200)
