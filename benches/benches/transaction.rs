@@ -1,4 +1,4 @@
-//! The cost of `transaction`, on PostgreSQL without `fsync`. A disk would make the differences smaller.
+//! The cost of `transaction`, on a local PostgreSQL without and with `fsync`.
 //!
 //! Run it with `cargo bench --package lock-benches --bench transaction --features sqlx`.
 
@@ -67,7 +67,7 @@ async fn timed(call: impl Future<Output = Result<i64, Error>>) -> Result<Duratio
 }
 
 async fn measure() -> Result<(), Error> {
-    let ((_empty, db), (full, full_db)) = (database().await?, database().await?);
+    let ((empty, db), (full, full_db)) = (database().await?, database().await?);
     let fleet = Fleet::start(1);
     let locks = fleet.patient_manager().await;
     println!("{}, load {}; one Redis server", machine(), load());
@@ -82,9 +82,26 @@ async fn measure() -> Result<(), Error> {
          FROM generate_series(1, 1000000) n; ANALYZE",
     );
     full.query("CHECKPOINT");
-    // The three kinds of calls take turns, so that a slow moment of the machine affects all of them.
+    for (fsync, first) in [("off", 0), ("on", 3 * CALLS / TURN)] {
+        for postgres in [&empty, &full] {
+            postgres.query(&format!("ALTER SYSTEM SET fsync = {fsync}"));
+            postgres.query("SELECT pg_reload_conf()");
+        }
+        println!("\nfsync = {fsync}");
+        compare(&locks, &db, &full_db, first).await?;
+    }
+    Ok(())
+}
+
+/// The three kinds of calls take turns, so that a slow moment of the machine affects all of them.
+async fn compare(
+    locks: &LockManager,
+    db: &PgPool,
+    full_db: &PgPool,
+    first: i64,
+) -> Result<(), Error> {
     let mut times = [const { Vec::new() }; 3];
-    for turn in 0..3 * CALLS / TURN {
+    for turn in first..first + 3 * CALLS / TURN {
         let kind = usize::try_from(turn % 3)?;
         for id in turn * TURN..(turn + 1) * TURN {
             let (locks, key) = (locks.clone(), scattered(id));

@@ -180,7 +180,7 @@ fn serve(programs: &Path, directory: &Path) -> ChildProcess {
     let mut command = command(&programs.join("postgres"), directory);
     command
         .args(["-D", "data", "-p", PORT, "-c", "listen_addresses="])
-        .args(["-c", "fsync=off", "-k"])
+        .arg("-k")
         .arg(directory);
     spawn(&mut command)
 }
@@ -193,6 +193,9 @@ fn make_database(programs: &Path, directory: &Path) {
     let mut initdb = spawn(&mut command);
     let status = eventually_blocking(SET_UP_DEADLINE, "initdb ends", || initdb.exited());
     assert!(status.success(), "initdb: {status}\n{}", log(directory));
+    // In this file, `ALTER SYSTEM` can change it.
+    std::fs::write(directory.join("data/postgresql.auto.conf"), "fsync = off\n")
+        .expect("the temporary directory is writable");
 }
 
 /// A command that works in the directory and writes its output to the log there.
