@@ -91,12 +91,11 @@ impl Postgres {
         );
         let file = self.directory.path().join("pgbouncer.ini");
         std::fs::write(&file, settings).expect("the temporary directory is writable");
-        let mut command = Command::new(PGBOUNCER);
-        if geteuid().is_root() {
-            command.args(["--user", "nobody"]);
-        }
-        let process = ChildProcess::spawn(command.arg("--quiet").arg(file).stdin(Stdio::null()))
+        // The user of the server may be unable to read the repository.
+        let program = self.directory.path().join("pgbouncer");
+        std::fs::copy(PGBOUNCER, &program)
             .unwrap_or_else(|error| panic!("{PGBOUNCER}: {error}. Run `scripts/setup pgbouncer`."));
+        let process = spawn(command(&program, self.directory.path()).arg(file));
         let socket = format!("{directory}/.s.PGSQL.{POOLER_PORT}");
         eventually_blocking(DEADLINE, "PgBouncer listens", || {
             UnixStream::connect(&socket).is_ok()

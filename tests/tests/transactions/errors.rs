@@ -156,8 +156,8 @@ async fn a_changed_search_path_and_a_wrong_user_name_their_own_fix() {
     let (postgres, db) = start().await;
     let error = failure(&db, "SET LOCAL search_path = tenant").await;
     assert!(error.to_string().contains("search_path"), "{error}");
-    let nobody = PgPool::connect_lazy(&postgres.url().replace("tests@", "nobody@")).unwrap();
-    let error = failure(&nobody, "SELECT 1").await;
+    let stranger = PgPool::connect_lazy(&postgres.url().replace("tests@", "stranger@")).unwrap();
+    let error = failure(&stranger, "SELECT 1").await;
     assert!(error.to_string().contains("check the URL"), "{error}");
     postgres.query("CREATE USER guest; DROP TABLE lock_claims_v1");
     let guest = connect(&postgres.url().replace("tests@", "guest@"), 1).await;
