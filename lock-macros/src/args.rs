@@ -54,6 +54,7 @@ pub(crate) struct Options {
     pub(crate) isolation: Option<Ident>,
     pub(crate) lease: Option<Ident>,
     pub(crate) fenced: Option<Expr>,
+    pub(crate) permits: Option<Expr>,
     pub(crate) manager: Option<Expr>,
     pub(crate) name: Option<LitStr>,
     pub(crate) krate: Option<Path>,
@@ -218,6 +219,9 @@ const ARGUMENTS: &[Argument] = &[
     }),
     argument("wait", "\"2s\"", |draft, value| {
         values::wait(value).map(|wait| draft.options.wait = wait)
+    }),
+    argument("permits", "3", |draft, value| {
+        set(&mut draft.options.permits, values::permits(value))
     }),
     argument("on_busy", "skip", |draft, value| {
         values::on_busy(value).map(|on_busy| draft.options.on_busy = on_busy)

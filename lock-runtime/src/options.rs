@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::Needs;
-use crate::node::{Lookup, Recall};
+use crate::node::{Lookup, MOST_PERMITS, Recall};
 use crate::quorum::rules::validity;
 use crate::quorum::{Origin, Schedule, Tick};
 use crate::telemetry::SETTING_LINES;
@@ -35,6 +35,8 @@ pub(crate) struct LockOptions {
     /// The function runs in a transaction, and its result is only in the database.
     pub(crate) has_transaction: bool,
     pub(crate) fenced: bool,
+    /// How many functions may run at a time. Zero: the number was out of range.
+    pub(crate) permits: Option<u16>,
     /// An argument of the function has put a brace into the key.
     pub(crate) has_braces_from_data: bool,
     /// How often the job may succeed. `None`: it runs for each call.
@@ -108,6 +110,7 @@ impl LockOptions {
             finishes: false,
             has_transaction: false,
             fenced: false,
+            permits: None,
             has_braces_from_data: false,
             schedule: None,
             cron: None,
@@ -179,6 +182,23 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
         }
     }
 
+    fn fault_of_permits(&self) -> Option<String> {
+        let other = match self.permits? {
+            permits if !(1..=MOST_PERMITS).contains(&permits) => {
+                return Some(format!("`permits` must be from 1 to {MOST_PERMITS}"));
+            }
+            _ if self.keys.len() > 1 => "several keys",
+            _ if self.remember.is_some() => "`remember`",
+            _ if self.has_transaction => "`transaction`",
+            _ if self.is_job() => "a schedule",
+            _ if self.fenced => "`fenced`",
+            _ => return None,
+        };
+        Some(format!(
+            "`permits` cannot be combined with {other}; take the permit in another function, under another key"
+        ))
+    }
+
     /// Checks the options, and adapts them to the manager.
     pub(crate) fn checked(mut self, max_ttl: Duration) -> Result<Self, LockError> {
         self.keys.sort_unstable();
@@ -197,7 +217,11 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
             return Err(LockError::InvalidTick { key, reason });
         }
         let fault_of_cron = self.cron.as_deref().and_then(|cron| cron.as_ref().err());
-        if let Some(reason) = fault_of_cron.cloned().or_else(|| self.fault_of_remember()) {
+        if let Some(reason) = fault_of_cron
+            .cloned()
+            .or_else(|| self.fault_of_permits())
+            .or_else(|| self.fault_of_remember())
+        {
             return Err(LockError::InvalidCall {
                 key,
                 reason: reason.into(),

@@ -21,6 +21,7 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
         needs(seen, "zone", "cron", "\"0 3 * * *\""),
         needs(seen, "catch_up", "cron", "\"0 3 * * *\""),
         remember_with(seen),
+        permits_with(options, seen),
         needs(seen, "request", "remember", "\"24h\""),
         needs(seen, "on_replay", "remember", "\"24h\""),
         needs(seen, "database", "transaction", "tx"),
@@ -118,6 +119,19 @@ let problem = match name.to_string().as_str() {
 "hold_at_least" => "`remember` already keeps the function from running again: remove `hold_at_least`",
 _ => return None, };
 Some(Error::new(name.span(), problem)) })
+}
+
+fn permits_with(options: &Options, seen: &[Ident]) -> Option<Error> {
+    seen.iter().find(|name| *name == "permits")?;
+    let name = seen.iter().find(|name| match name.to_string().as_str() {
+        "keys" | "remember" | "transaction" | "cron" | "every" | "tick" => true,
+        "fenced" => options.fenced.as_ref().is_some_and(is_true),
+        _ => false,
+    })?;
+    let problem = format!(
+        "`{name}` needs a lock with one holder, and `permits` admits several: move `permits` to a second attribute with another key"
+    );
+    Some(Error::new(name.span(), problem))
 }
 
 fn needs(seen: &[Ident], argument: &str, needed: &str, example: &str) -> Option<Error> {

@@ -9,6 +9,23 @@ use syn::{Error, Expr, Ident, Result, Token};
 use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts};
 use crate::key::without_group;
 
+/// What users write if they look for `permits`.
+const MEAN_PERMITS: &[&str] = &[
+    "capacity",
+    "concurrency",
+    "count",
+    "limit",
+    "max",
+    "max_concurrency",
+    "max_concurrent",
+    "max_holders",
+    "parallel",
+    "parallelism",
+    "permit",
+    "semaphore",
+    "slots",
+];
+
 #[derive(Default)]
 pub(super) struct Reader {
     draft: Draft,
@@ -44,10 +61,16 @@ impl Reader {
         }
         let name = input.call(Ident::parse_any)?;
         let Some(argument) = ARGUMENTS.iter().find(|known| name == known.name) else {
-            let problem = format!(
-                "unknown argument `{name}`; the arguments are {}",
-                argument_list()
-            );
+            let problem = if MEAN_PERMITS.iter().any(|word| name == word) {
+                format!(
+                    "unknown argument `{name}`: for at most three calls at a time, write `permits = 3`"
+                )
+            } else {
+                format!(
+                    "unknown argument `{name}`; the arguments are {}",
+                    argument_list()
+                )
+            };
             return Err(Error::new(name.span(), problem));
         };
         self.add_name(&name)?;

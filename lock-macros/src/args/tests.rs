@@ -316,6 +316,27 @@ fn every_example_is_valid() {
     }
 }
 
+#[test]
+fn wrong_permits_have_one_message() {
+    for (arguments, expected) in [
+        ("permits = 0", "from 1 to 1024"),
+        ("permits = 1025", "from 1 to 1024"),
+        ("permits = -1", "from 1 to 1024"),
+        ("permits = 2.5", "from 1 to 1024"),
+        ("permits = \"3\"", "from 1 to 1024"),
+        ("limit = 3", "write `permits = 3`"),
+        ("permits = 3, every = \"1h\"", "one holder"),
+        ("permits = 3, fenced = true, lease = l", "one holder"),
+        ("permits = 3, database = db, transaction = tx", "one holder"),
+    ] {
+        let found = messages(&format!("key = K, ttl = TTL, {arguments}"));
+        assert!(
+            matches!(&found[..], [one] if one.contains(expected)),
+            "{arguments}: {found:?}"
+        );
+    }
+}
+
 #[cfg(feature = "cron")]
 #[test]
 fn a_wrong_schedule_has_one_message() {

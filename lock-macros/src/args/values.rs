@@ -122,6 +122,24 @@ pub(super) fn tick(value: Expr) -> Result<Expr> {
     }
 }
 
+pub(super) fn permits(value: Expr) -> Result<Expr> {
+    let is_valid = match &value {
+        Expr::Lit(ExprLit {
+            lit: Lit::Int(number),
+            ..
+        }) => matches!(number.base10_parse::<u16>(), Ok(1..=1024)),
+        Expr::Lit(_) => false,
+        other => !is_number(other),
+    };
+    if is_valid {
+        return Ok(value);
+    }
+    Err(Error::new_spanned(
+        value,
+        "`permits` must be a whole number from 1 to 1024, or an expression, as in `permits = 3`",
+    ))
+}
+
 pub(super) fn remember(value: Expr) -> Result<Time> {
     const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
     if !cfg!(feature = "remember") {

@@ -4,6 +4,7 @@
 //! next caller gets the permit.
 
 mod attempts;
+mod permits;
 mod release_watch;
 mod standby;
 
@@ -15,7 +16,7 @@ use std::time::Duration;
 use crate::error::LockError;
 use crate::key::PerKey;
 use crate::lease::{Lease, Renewers};
-use crate::local_queue::{LocalQueue, QueuePermit, Turn, Until, handover};
+use crate::local_queue::{LocalQueue, Pools, QueuePermit, Turn, Until, handover};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
 use crate::telemetry::CallMetrics;
@@ -27,6 +28,7 @@ use attempts::Attempts;
 pub(crate) struct Acquirer {
     quorum: Arc<Quorum>,
     pub(crate) queue: Arc<LocalQueue>,
+    pools: Arc<Pools>,
     pub(crate) renewers: Renewers,
     max_ttl: Duration,
     /// Its nodes never answer, so no call waits for them.
@@ -35,13 +37,16 @@ pub(crate) struct Acquirer {
     expect_busy: AtomicU8,
 }
 
+fn new_queue(quorum: &Quorum) -> LocalQueue {
+    LocalQueue::new(longest_attempt(quorum.node_timeout)).after(quorum.startup.clone())
+}
+
 impl Acquirer {
     pub(crate) fn new(quorum: &Arc<Quorum>, max_ttl: Duration) -> Self {
-        let grace = longest_attempt(quorum.node_timeout);
-        let queue = LocalQueue::new(grace).after(quorum.startup.clone());
         Self {
             quorum: Arc::clone(quorum),
-            queue: Arc::new(queue),
+            queue: Arc::new(new_queue(quorum)),
+            pools: Arc::default(),
             renewers: Renewers::default(),
             max_ttl,
             is_unavailable: false,
@@ -99,6 +104,10 @@ impl Acquirer {
         metrics: &CallMetrics,
         attempts: &mut u32,
     ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
+        if let Some(permits) = options.permits {
+            let held = Box::pin(self.acquire_permit(options, permits, until, metrics, attempts));
+            return Ok([held.await?].into());
+        }
         let permits = {
             let mut turns = match options.remember {
                 Some(_) => Box::pin(self.turns_unless_stored(options, until)).await?,

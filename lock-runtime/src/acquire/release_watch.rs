@@ -11,14 +11,16 @@ use crate::quorum::Quorum;
 use crate::util::time::{Backoff, between, random};
 
 /// The pause between two attempts if no node reports the release.
-const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+pub(super) const POLL: (Duration, Duration) =
+    (Duration::from_millis(5), Duration::from_millis(250));
 
 /// The same if a node reports it. A report may be lost.
-const WATCHED_POLL: (Duration, Duration) = (Duration::from_millis(125), Duration::from_millis(250));
+pub(super) const WATCHED_POLL: (Duration, Duration) =
+    (Duration::from_millis(125), Duration::from_millis(250));
 
 /// After a release, the process that has waited longest asks first, and the others after this time. A process that has
 /// just had the lock waits even longer.
-const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
+pub(super) const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
 
 /// How often in a row a lock that looks free is requested without a pause. The watched node may be free for another
 /// reason than a release, for example because it refuses writes.

@@ -32,6 +32,7 @@ pub(crate) struct LeaseInner {
     acquired: Instant,
     /// The fencing token.
     pub(crate) fence: Option<u64>,
+    pub(super) permit: u16,
     expiry: Arc<Expiry>,
     pub(super) renewer: Arc<Renewer>,
     pub(super) ticket: Ticket,
@@ -93,6 +94,7 @@ impl LeaseInner {
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.token());
         let fence = fences.max().filter(|_| options.fenced);
+        let permit = grants.first().map_or(0, |(permit, _)| permit.index());
         let grants = grants.into_iter();
         let grants = grants
             .map(|(permit, grant)| (Some(permit), grant))
@@ -103,6 +105,7 @@ impl LeaseInner {
             metrics,
             acquired,
             fence,
+            permit,
             expiry,
             ticket: renewer.next_ticket(),
             renewer,

@@ -93,6 +93,12 @@ impl Lease {
         self.0.fence.unwrap_or(0)
     }
 
+    /// Which of the [`permits`](crate::LockRequest::permits) this is, counted from 0. No other holder has the same one.
+    #[must_use]
+    pub fn permit(&self) -> usize {
+        self.0.permit.into()
+    }
+
     /// The due time of this run, if the job has `cron`, or a `tick` that is a time.
     #[must_use]
     pub fn due(&self) -> Option<SystemTime> {

@@ -45,22 +45,22 @@ pub(crate) fn tokens(ttl: Duration, next: Option<Needs>) -> u64 {
 /// Gives a good lock to the next caller, or releases it. `None`: it was handed over.
 pub(crate) fn pass_on(permit: QueuePermit, grant: Grant) -> Option<Release> {
     let now = grant.quorum.runtime.now();
-    let (permit, grant) = if may_go_on(&grant, now) {
-        permit.hand_over(grant, |grant, needs| fits(grant, needs, now))?
-    } else {
-        (permit, grant)
+    let (permit, grant) = match &permit.slot {
+        _ if !may_go_on(&grant, now) => (permit, grant),
+        Some(slot) => Arc::clone(&slot.pool).offer(permit, grant)?,
+        None => permit.hand_over(grant, |grant, needs| fits(grant, needs, now))?,
     };
     Some(release(permit, grant))
 }
 
-fn may_go_on(grant: &Grant, now: Instant) -> bool {
+pub(super) fn may_go_on(grant: &Grant, now: Instant) -> bool {
     now.saturating_duration_since(grant.sent) < LONGEST
         && grant.handovers + 1 < MOST
         && grant.keep_until.is_none_or(|until| until <= now)
         && grant.quorum.lifecycle.is_open()
 }
 
-fn fits(grant: &Grant, needs: &Needs, now: Instant) -> bool {
+pub(super) fn fits(grant: &Grant, needs: &Needs, now: Instant) -> bool {
     let left = grant.until().saturating_duration_since(now);
     let usable = validity::usable(grant.ttl).unwrap_or_default();
     let has_token = || grant.fence.is_some_and(|block| block.rest().is_some());
@@ -87,6 +87,10 @@ pub(crate) fn release(permit: QueuePermit, grant: Grant) -> Release {
     let quorum = Arc::clone(&grant.quorum);
     let release = grant.release();
     if quorum.other_processes.wait_for(permit.key()) {
+        let permit = match &permit.slot {
+            Some(slot) => slot.pool.stand_back(),
+            None => Some(permit),
+        };
         quorum.runtime.spawn(async move {
             sleep(STAND_BACK).await;
             drop(permit);

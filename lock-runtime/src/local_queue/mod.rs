@@ -11,6 +11,7 @@
 
 pub(crate) mod handover;
 mod permit;
+mod pool;
 mod waiters;
 
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ use crate::quorum::{Grant, NotAcquired, Origin, Startup};
 use crate::util::mutex::Locked;
 
 pub(crate) use permit::QueuePermit;
+pub(crate) use pool::{Pool, Pools};
 
 use waiters::{Waiter, Waiters};
 
@@ -65,6 +67,8 @@ struct KeyQueue {
     error: Option<LockError>,
     /// It wants several locks, and waits for its turn for this later one.
     waits_for: Option<LockKey>,
+    /// How many callers have had their turn.
+    turns: u32,
 }
 
 /// What a waiting caller needs from a lock that is handed over.
@@ -136,6 +140,7 @@ impl KeyQueue {
     fn take_next(&mut self) -> Option<Waiter> {
         let next = self.waiters.take_next()?;
         self.remembers = next.needs.remembers();
+        self.turns = self.turns.wrapping_add(1);
         Some(next)
     }
 
@@ -216,6 +221,13 @@ impl LocalQueue {
         })
     }
 
+    /// The last error no longer describes the lock.
+    fn forget_error(&self, key: &LockKey) {
+        if let Some(queue) = self.keys().queues.get_mut(key) {
+            queue.error = None;
+        }
+    }
+
     /// These callers get no lock any more.
     pub(crate) fn close(&self, origin: Origin) {
         let mut keys = self.keys();
@@ -272,8 +284,19 @@ impl QueuePlace {
                 return turn;
             }
         }
-        let turn = timeout(self.queue.grace, &mut self).await;
-        turn.unwrap_or_else(|_| Err(LockError::busy(&self.key, Duration::ZERO, Vec::new()).into()))
+        // With permits, each caller before this one may succeed. So the grace begins again while the queue moves.
+        loop {
+            let before = self.turns();
+            match timeout(self.queue.grace, &mut self).await {
+                Ok(turn) => return turn,
+                Err(_) if self.turns() != before => {}
+                Err(_) => return Err(LockError::busy(&self.key, Duration::ZERO, Vec::new()).into()),
+            }
+        }
+    }
+
+    fn turns(&self) -> Option<u32> {
+        Some(self.queue.keys().queues.get(&self.key)?.turns)
     }
 
     /// The error of a caller whose time is over. If it is not known yet, it is sent later.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::pool::Slot;
 use super::waiters::{Group, Waiter};
 use super::{KeyQueue, LocalQueue, Needs, Turn};
 use crate::error::LockError;
@@ -17,13 +18,29 @@ pub(crate) struct QueuePermit {
     /// `None`: it was passed on.
     queue: Option<Arc<LocalQueue>>,
     key: LockKey,
+    /// With `permits`, a holder has this instead of the queue.
+    pub(super) slot: Option<Box<Slot>>,
 }
 
 impl QueuePermit {
+    pub(super) fn of_slot(key: &LockKey, slot: Slot) -> Self {
+        Self {
+            queue: None,
+            key: key.clone(),
+            slot: Some(Box::new(slot)),
+        }
+    }
+
+    /// Which of the `permits` of the lock this is.
+    pub(crate) fn index(&self) -> u16 {
+        self.slot.as_ref().map_or(0, |slot| slot.index)
+    }
+
     pub(super) fn new(queue: &Arc<LocalQueue>, key: &LockKey) -> Self {
         Self {
             queue: Some(Arc::clone(queue)),
             key: key.clone(),
+            slot: None,
         }
     }
 

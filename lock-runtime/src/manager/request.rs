@@ -169,6 +169,15 @@ impl<R> LockRequest<R> {
         self
     }
 
+    /// Lets so many callers hold the lock at a time, from 1 to 1,024. [`Lease::permit`] says which permit a caller has.
+    ///
+    /// A request without this takes only permit 0, and does not exclude the others. Another number, several keys,
+    /// `fenced`, `remember`, a transaction or a schedule give [`LockError::InvalidCall`].
+    pub fn permits(mut self, permits: impl TryInto<u16>) -> Self {
+        self.options.permits = Some(permits.try_into().unwrap_or(0));
+        self
+    }
+
     /// The name in logs and metrics. Use one name for each place in your code, and never a key, because each name
     /// creates new time series. Default: `unnamed`.
     pub fn name(mut self, name: &'static str) -> Self {
@@ -247,7 +256,10 @@ fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, Lo
             });
         }
     }
-    if let Some(outer) = current::find(|lease| lease.inner().options.has_transaction) {
+    // A permit protects no data, so it may end before the commit.
+    if options.permits.is_none()
+        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction)
+    {
         let reason = format!(
             "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",
             outer.inner().options.name

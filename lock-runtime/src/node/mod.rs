@@ -27,7 +27,7 @@ pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, Found};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 /// Every kind of node refuses the same keys, so that a test in memory finds such a key.
-pub(crate) use redis::keys::{is_alias, reserved};
+pub(crate) use redis::keys::{MOST_PERMITS, PermitKeys, is_alias, reserved};
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request, Scan};
 pub(crate) use stored::record::{
@@ -71,6 +71,16 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         waiter: WaiterId,
         deadline: Deadline,
     ) -> Pending<Watched>;
+
+    /// Which permits of a lock are taken, even if the vote does not count. `tracks`: the node reports their next change, if it can.
+    fn survey(
+        self: Arc<Self>,
+        _keys: Arc<[Arc<str>]>,
+        _tracks: bool,
+        _: Deadline,
+    ) -> Pending<Survey> {
+        Box::pin(ready(Err("it has no permits".into())))
+    }
 
     /// Succeeds if the node would vote on a request now.
     fn ping(self: Arc<Self>, deadline: Deadline) -> Pending<()>;
@@ -203,6 +213,17 @@ pub(crate) struct Watched {
     pub(crate) is_next: bool,
     /// `None`: the node does not report changes.
     pub(crate) watch: Option<Watch>,
+}
+
+/// The permits of a lock on one node.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    /// For each key, how long it stays. `None`: it is free. Without a TTL, it is [`Duration::MAX`].
+    pub(crate) taken: Vec<Option<Duration>>,
+    /// An error if the vote of the node does not count.
+    pub(crate) vote: Result<(), NodeError>,
+    /// Empty if the node reports no changes.
+    pub(crate) watches: Vec<Watch>,
 }
 
 /// Whether the vote of a node counts.

@@ -37,8 +37,18 @@ impl Watches {
         }
     }
 
+    /// The same for all permits of a lock, in their order.
+    pub(crate) fn watch_permits(self: &Arc<Self>, keys: &[Arc<str>]) -> Vec<Watch> {
+        let names = keys
+            .iter()
+            .take(2)
+            .map(|key| super::redis::keys::watched(key));
+        names.map(|name| self.watch(&name.into())).collect()
+    }
+
     /// The lock has changed. Returns false if it is not watched.
     pub(crate) fn changed(&self, key: &str) -> bool {
+        let key = super::redis::keys::watched(key);
         let watching = self.keys().get(key).cloned().unwrap_or_default();
         for changed in &watching {
             changed.notify_one();

@@ -52,11 +52,12 @@ impl Grant {
             Some(token) => Token::clone(token),
             None => quorum.tokens.fresh(quorum.label.as_ref())?,
         };
+        let wire = wanted.permit.clone();
         quorum.lifecycle.grants.enter();
         Ok(Self {
             quorum: Arc::clone(quorum),
             key: key.clone(),
-            owner: Ownership::new(key.prefixed(&quorum.prefix), token),
+            owner: Ownership::new(wire.unwrap_or_else(|| key.prefixed(&quorum.prefix)), token),
             ttl: *ttl,
             sent: quorum.runtime.now(),
             fence: quorum.fences.propose(*tokens),

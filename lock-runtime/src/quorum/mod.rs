@@ -22,6 +22,7 @@ mod round;
 pub(crate) mod rules;
 mod startup;
 mod stored;
+mod survey;
 mod verdict;
 
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub(crate) use stored::mark::Marks;
 pub use stored::record::Tick;
 pub(crate) use stored::record::{Schedule, Window};
 pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
+pub(crate) use survey::Vacancies;
 pub(crate) use verdict::NotAcquired;
 
 use capacity::{Capacity, Pacing};
@@ -93,6 +95,8 @@ pub(crate) struct Quorum {
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     pub(crate) key: LockKey,
+    /// The key in Redis, if it is that of a permit.
+    pub(crate) permit: Option<Arc<str>>,
     pub(crate) ttl: Duration,
     /// How many fencing tokens to reserve for this holder and the next ones.
     pub(crate) tokens: u64,
@@ -111,6 +115,7 @@ impl Wanted {
     pub(crate) fn new(key: &LockKey, ttl: Duration) -> Self {
         Self {
             key: key.clone(),
+            permit: None,
             ttl,
             tokens: 0,
             lookup: None,

@@ -81,7 +81,9 @@ impl Guard {
         database: &D,
         isolation: Option<Isolation>,
     ) -> Result<Claimed<D::Session>, LockError> {
-        let (lease, enclosing) = (Arc::clone(self.held()), current::all());
+        let (lease, mut enclosing) = (Arc::clone(self.held()), current::all());
+        // The holders of other permits run at the same time, and must not displace this claim.
+        enclosing.retain(|outer| outer.inner().options.permits.is_none());
         warn_of_missing_receipt(&self.request.options, &enclosing);
         let claimed = {
             let work = pin!(claim(database, isolation, &lease, &enclosing));

@@ -18,7 +18,7 @@ use super::watch::Watches;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
     LockOwner, Lookup, MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request,
-    Scan, Token, VotingState, WaiterId, Watched,
+    Scan, Survey, Token, VotingState, WaiterId, Watched,
 };
 use super::{Diagnosis, Found};
 use crate::token::FORCED;
@@ -281,6 +281,25 @@ impl Node for MemoryNode {
                 holder: state.holder(&key),
                 is_next: true,
                 watch: Some(watch),
+            })
+        })
+    }
+
+    fn survey(
+        self: Arc<Self>,
+        keys: Arc<[Arc<str>]>,
+        tracks: bool,
+        _: Deadline,
+    ) -> Pending<Survey> {
+        let watches = tracks.then(|| self.watches.watch_permits(&keys));
+        self.answer(|state| {
+            Ok(Survey {
+                taken: keys
+                    .iter()
+                    .map(|key| state.holder(key)?.remaining)
+                    .collect(),
+                vote: Ok(()),
+                watches: watches.unwrap_or_default(),
             })
         })
     }

@@ -5,6 +5,9 @@ use std::sync::Arc;
 /// The number of slots in a Redis Cluster.
 pub(crate) const SLOTS: u16 = 16_384;
 
+/// The most permits of a lock.
+pub(crate) const MOST_PERMITS: u16 = 1024;
+
 /// After the prefix: a server stores here that its vote counts.
 pub(crate) const VOTES: &str = "lock-runtime:votes";
 
@@ -21,6 +24,8 @@ const RESULT: &str = ":lock-result";
 
 const MARK: &str = ":lock-doubt";
 
+const PERMIT: &str = ":lock-permit:";
+
 /// Why this key cannot be a lock, if nodes store something else there. This is checked for every lock, so it is quick.
 pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
     let is = |suffix| key.contains(suffix) && is_sibling(&[prefix, key].concat(), suffix);
@@ -36,6 +41,8 @@ pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
         Some("it stores the result of another lock; use another key")
     } else if is(MARK) {
         Some("it marks the point of no return of another lock; use another key")
+    } else if key.contains(PERMIT) && permit_of(&[prefix, key].concat()).is_some() {
+        Some("it is a permit of another lock; use another key")
     } else if is(RECORD) {
         Some("it stores the last run of a job; use another key")
     } else {
@@ -66,14 +73,72 @@ pub(in crate::node) fn record(lock: &str) -> String {
     in_slot_of(lock, RECORD)
 }
 
-/// The locks for which [`record`] or [`mark`] returns this key. `a` and `{a}` have the same one.
-pub(super) fn locks_of(key: &str) -> impl Iterator<Item = &str> {
-    [RECORD, MARK].into_iter().flat_map(move |suffix| {
+/// The keys of the permits of a lock.
+pub(crate) struct PermitKeys {
+    lock: Arc<str>,
+    /// The beginning of all other keys. Its tag puts them into the slot of the lock.
+    stem: String,
+}
+
+impl PermitKeys {
+    pub(crate) fn of(lock: Arc<str>) -> Self {
+        let stem = stem(&lock);
+        Self { lock, stem }
+    }
+
+    /// Permit 0 is the lock itself.
+    pub(crate) fn key(&self, index: u16) -> Arc<str> {
+        match index {
+            0 => Arc::clone(&self.lock),
+            _ => [&self.stem, PERMIT, itoa::Buffer::new().format(index)]
+                .concat()
+                .into(),
+        }
+    }
+}
+
+fn stem(lock: &str) -> String {
+    if tag(lock).is_some() {
+        return lock.to_owned();
+    }
+    if !lock.contains('}') {
+        return ["{", lock, "}"].concat();
+    }
+    // The new tag begins as the lock does, so that the permissions for its prefix apply.
+    let start = lock.split(['{', '}']).next().unwrap_or_default();
+    ["{", &numbered(start, slot(lock)), "}", lock].concat()
+}
+
+/// The stem and the index, if this is the key of a permit other than 0.
+pub(crate) fn permit_of(key: &str) -> Option<(&str, u16)> {
+    let (rest, digits) = key.rsplit_once(':')?;
+    let stem = rest.strip_suffix(&PERMIT[..PERMIT.len() - 1])?;
+    let index = digits
+        .parse()
+        .ok()
+        .filter(|_| !digits.starts_with(['0', '+']))?;
+    (index < MOST_PERMITS && tag(stem).is_some()).then_some((stem, index))
+}
+
+/// The name under which a key is watched. All permits of a lock but the first have the same one.
+pub(in crate::node) fn watched(key: &str) -> &str {
+    permit_of(key).map_or(key, |(stem, _)| &key[..stem.len() + PERMIT.len()])
+}
+
+/// The locks that have this key as a permit, or for which [`record`] or [`mark`] returns it. `a` and `{a}` have the same one.
+pub(in crate::node) fn locks_of(key: &str) -> impl Iterator<Item = &str> {
+    let of_permit = permit_of(key).into_iter().flat_map(|(found, _)| {
+        let untagged = || found.strip_prefix('{')?.strip_suffix('}');
+        let after_tag = found.split_once('}').map(|(_, lock)| lock);
+        let locks = [untagged(), after_tag, Some(found)].into_iter().flatten();
+        locks.filter(move |lock| stem(lock) == found)
+    });
+    of_permit.chain([RECORD, MARK].into_iter().flat_map(move |suffix| {
         let lock = key.rsplit_once(suffix).map(|(lock, _)| lock);
         let untagged = lock.and_then(|lock| lock.strip_prefix('{')?.strip_suffix('}'));
         let locks = untagged.into_iter().chain(lock);
         locks.filter(move |lock| in_slot_of(lock, suffix) == key)
-    })
+    }))
 }
 
 /// The key that stores the mark of a point of no return.
@@ -118,9 +183,11 @@ pub(super) fn waiting(lock: &str) -> Option<String> {
     waiting_in_parts(lock).map(|parts| parts.concat())
 }
 
+/// All permits of a lock share it.
 pub(super) fn waiting_in_parts(lock: &str) -> Option<[&str; 4]> {
     if tag(lock).is_some() {
-        Some(["", lock, "", WAITING])
+        let stem = permit_of(lock).map_or(lock, |(stem, _)| stem);
+        Some(["", stem, "", WAITING])
     } else if lock.contains('}') {
         None
     } else {
@@ -231,6 +298,34 @@ mod tests {
         }
         for odd in ["a}b", "{}", "{}x", "}{", "}"] {
             assert_eq!(waiting(odd), None);
+        }
+    }
+
+    #[test]
+    fn permits_are_reserved_and_in_the_slot_of_their_lock() {
+        for lock in ["shop:1", "{shop}1", "a{b", "shop:a}b", "{}x", "}{", "ключ"] {
+            let keys = PermitKeys::of(lock.into());
+            assert_eq!(&*keys.key(0), lock);
+            for key in [1, 1023].map(|index| keys.key(index)) {
+                assert_eq!(slot(&key), slot(lock), "{key}");
+                assert!(reserved(&key, "").is_some(), "{key}");
+                assert!(locks_of(&key).any(|found| found == lock), "{key}");
+                assert!(waiting(lock).is_none_or(|mark| Some(mark) == waiting(&key)));
+                assert_eq!(watched(&key), watched(&keys.key(2)));
+            }
+        }
+        // All versions must find the same keys.
+        let second = |lock: &str| PermitKeys::of(lock.into()).key(1);
+        assert_eq!(&*second("shop:1"), "{shop:1}:lock-permit:1");
+        assert_eq!(&*second("{shop}1"), "{shop}1:lock-permit:1");
+        assert!(second("shop:a}b").starts_with("{shop:a"));
+        for lock in [
+            "a:lock-permit:1",
+            "{a}:lock-permit:0",
+            "{a}:lock-permit:01",
+            "{a}:lock-permit:1024",
+        ] {
+            assert_eq!(reserved(lock, ""), None, "{lock}");
         }
     }
 

@@ -44,7 +44,7 @@ use tokio::time::timeout_at;
 use super::connect_error::ConnectError;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeError, Pending,
-    RefusalKind, ReplyTo, Request, Scan, VotingState, WaiterId, Watched,
+    RefusalKind, ReplyTo, Request, Scan, Survey, VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
 use admin::facts::{Diagnosis, Found};
@@ -293,6 +293,15 @@ impl Node for RedisNode {
                 });
             }
         })
+    }
+
+    fn survey(
+        self: Arc<Self>,
+        keys: Arc<[Arc<str>]>,
+        tracks: bool,
+        deadline: Deadline,
+    ) -> Pending<Survey> {
+        Box::pin(async move { commands::survey(&self.servers, &keys, tracks, deadline).await })
     }
 
     fn ping(self: Arc<Self>, deadline: Deadline) -> Pending<()> {

@@ -3,6 +3,7 @@
 pub(in crate::node) mod encoder;
 mod pairs;
 pub(in crate::node) mod refusal;
+mod survey;
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use super::keys;
 use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, Recall, Request};
 use encoder::Packed;
+pub(super) use survey::survey;
 
 /// A script. It is called by its hash, or by its text if the server does not know the hash.
 pub(super) struct Script {

@@ -1,0 +1,210 @@
+//! Acquires one of the `permits` of a lock. Each permit is an ordinary lock, and this process chooses which one it asks for.
+//!
+//! A call first guesses. If that permit is taken, it asks the nodes which ones are free. Nodes never choose, because their votes
+//! would split.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select, select_all};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::release_watch::{AFTER_THE_NEXT, POLL, WATCHED_POLL, new_waiter};
+use super::{Acquirer, new_queue};
+use crate::error::LockError;
+use crate::local_queue::{Pool, QueuePermit, Until};
+use crate::node::{PermitKeys, WaiterId};
+use crate::options::LockOptions;
+use crate::quorum::{Grant, NotAcquired, Strategy, Vacancies, Wanted};
+use crate::telemetry::CallMetrics;
+use crate::util::time::{Backoff, between};
+
+/// How often other processes may take a free permit first, before the lock counts as busy.
+const MOST_RACES: usize = 32;
+
+/// The shortest time between two surveys of a waiting call, for each permit. Each renewal of a holder causes one.
+const SURVEY_PAUSE: Duration = Duration::from_micros(20);
+
+type Held = (QueuePermit, Grant);
+
+impl Acquirer {
+    pub(super) async fn acquire_permit(
+        &self,
+        options: &LockOptions,
+        permits: u16,
+        until: Until,
+        metrics: &CallMetrics,
+        attempts: &mut u32,
+    ) -> Result<Held, NotAcquired> {
+        let (key, quorum) = (options.first_key(), &self.quorum);
+        let caller = self.pools.enter(&key, permits, || new_queue(quorum));
+        let first = async {
+            let joined = caller
+                .0
+                .queue
+                .join(&key, options.needs(), until, quorum.runtime.now());
+            let first = match joined {
+                Ok(first) => first,
+                Err(place) => place?.wait(until).await?.permit,
+            };
+            let search = Search {
+                acquirer: self,
+                options,
+                pool: &caller.0,
+                permits,
+                keys: PermitKeys::of(key.prefixed(&quorum.prefix)),
+                waiter: None,
+                is_next: true,
+                last: None,
+            };
+            Box::pin(search.run(&first, until, metrics, attempts)).await
+        };
+        match select(pin!(quorum.lifecycle.refuses(options.origin)), pin!(first)).await {
+            Either::Right((held, _)) if quorum.lifecycle.admits(options.origin) => held,
+            _ => Err(LockError::shutting_down(&key).into()),
+        }
+    }
+}
+
+/// The work of the first caller in the queue.
+struct Search<'a> {
+    acquirer: &'a Acquirer,
+    options: &'a LockOptions,
+    pool: &'a Arc<Pool>,
+    permits: u16,
+    keys: PermitKeys,
+    /// Set when it has found all permits taken.
+    waiter: Option<WaiterId>,
+    /// No other process has waited longer.
+    is_next: bool,
+    /// The last survey, if it found no permit.
+    last: Option<Vacancies>,
+}
+
+impl Search<'_> {
+    async fn run(
+        mut self,
+        first: &QueuePermit,
+        until: Until,
+        metrics: &CallMetrics,
+        attempts: &mut u32,
+    ) -> Result<Held, NotAcquired> {
+        let deadline = match until {
+            Until::FirstAttempt => Some(Instant::now()),
+            Until::Deadline(at) => Some(at.into()),
+            Until::Forever => None,
+        };
+        let mut polls = Backoff::new(POLL.0, POLL.1);
+        loop {
+            if let Some(held) = self.take_offer(metrics) {
+                return Ok(held);
+            }
+            let is_last = deadline.is_some_and(|at| at <= Instant::now());
+            let began = Instant::now();
+            *attempts = attempts.saturating_add(1);
+            let error = match self.attempt().await {
+                Ok(held) => return Ok(held),
+                Err(error) => error,
+            };
+            if let Some(held) = self.take_offer(metrics) {
+                return Ok(held);
+            }
+            first.record_failure(&error);
+            if is_last {
+                return Err(error.into());
+            }
+            if error.is_busy() && self.waiter.is_none() {
+                // The next survey makes the nodes report changes.
+                self.waiter = Some(new_waiter());
+                continue;
+            }
+            self.pause(began, polls.next(), deadline).await;
+        }
+    }
+
+    fn take_offer(&self, metrics: &CallMetrics) -> Option<Held> {
+        let quorum = &self.acquirer.quorum;
+        let held = self
+            .pool
+            .take_offer(self.options.needs(), quorum.runtime.now())?;
+        quorum.counters.handed_over.add();
+        metrics.handed_over();
+        Some(held)
+    }
+
+    async fn attempt(&mut self) -> Result<Held, LockError> {
+        let (quorum, key) = (&self.acquirer.quorum, self.options.first_key());
+        let mut wanted = Wanted {
+            origin: self.options.origin,
+            ..Wanted::new(&key, self.options.ttl)
+        };
+        self.last = None;
+        let (mut choice, mut races) = (self.pool.guess(), 0..MOST_RACES);
+        loop {
+            if let Some(index) = choice {
+                wanted.permit = Some(self.keys.key(index));
+                match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+                    Ok(grant) => return Ok((self.pool.hold(index), grant)),
+                    Err(NotAcquired::Refused(error))
+                        if error.is_busy() && races.next().is_some() => {}
+                    Err(error) => return Err(error.into_error(&key)),
+                }
+            }
+            let found = self.survey(&wanted).await;
+            let found = found.inspect_err(|_| self.pool.forget_survey())?;
+            choice = self.pool.choose(&found.free);
+            if choice.is_none() {
+                return Err(self.last.insert(found).busy.clone());
+            }
+        }
+    }
+
+    async fn survey(&mut self, wanted: &Wanted) -> Result<Vacancies, LockError> {
+        let quorum = &self.acquirer.quorum;
+        let keys = (0..self.permits)
+            .map(|index| self.keys.key(index))
+            .collect();
+        let Some(waiter) = &self.waiter else {
+            return quorum.survey(wanted, &keys, false).await;
+        };
+        // The mark tells the holders that this process waits. A free permit does not wait for it.
+        let mark = pin!(quorum.watch(&wanted.key, waiter));
+        let survey = pin!(quorum.survey(wanted, &keys, true));
+        let (watched, found) = match select(mark, survey).await {
+            Either::Left((watched, survey)) => (watched, survey.await),
+            Either::Right((Ok(found), mark)) if found.free.is_empty() => (mark.await, Ok(found)),
+            Either::Right((found, _)) => return found,
+        };
+        self.is_next = watched.is_none_or(|watched| watched.is_next);
+        found
+    }
+
+    /// Waits until a permit may be free: one was released here or elsewhere, or has expired.
+    async fn pause(&self, surveyed: Instant, poll: Duration, deadline: Option<Instant>) {
+        let watches = self.last.as_ref().map_or(&[][..], |last| &last.watches);
+        let poll = match watches {
+            [] => poll,
+            _ => between(WATCHED_POLL.0, WATCHED_POLL.1),
+        };
+        let first_end = self.last.as_ref().and_then(|last| last.first_end);
+        let pause = first_end.map_or(poll, |end| poll.min(end + Duration::from_millis(1)));
+        let soonest = surveyed + SURVEY_PAUSE * self.permits.into();
+        let again = (Instant::now() + pause).max(soonest);
+        let time = pin!(sleep_until(deadline.map_or(again, |end| again.min(end))));
+        let reported = pin!(async {
+            // If the nodes report releases, this process learns of its own ones together with the others.
+            if watches.is_empty() {
+                return self.pool.released.notified().await;
+            }
+            select_all(watches.iter().map(|watch| Box::pin(watch.changed()))).await;
+            if !self.is_next {
+                sleep(AFTER_THE_NEXT).await;
+            }
+            if Instant::now() < soonest {
+                sleep_until(soonest).await;
+            }
+        });
+        select(select(time, reported), pin!(self.pool.offered.notified())).await;
+    }
+}

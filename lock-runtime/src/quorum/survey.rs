@@ -1,0 +1,98 @@
+//! Finds out which permits of a lock are free. This is only advice: a permit is acquired like any other lock.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::replies::Reply;
+use super::rules::votes::Decision;
+use super::{Quorum, Wanted, refusal};
+use crate::error::LockError;
+use crate::node::{Answer, LockOwner, Survey, Watch};
+
+/// About how many bytes the question for one key has, besides the key.
+const COMMAND: usize = 64;
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Vacancies {
+    /// The permits that a majority would grant.
+    pub(crate) free: Vec<u16>,
+    /// When the first taken permit ends, unless it is renewed.
+    pub(crate) first_end: Option<Duration>,
+    pub(crate) watches: Vec<Watch>,
+    /// The error of a call that finds no permit.
+    pub(crate) busy: LockError,
+}
+
+impl Quorum {
+    /// Ends as soon as a permit is known to be free, or all are known to be taken. `tracks`: the nodes report the next change.
+    pub(crate) async fn survey(
+        &self,
+        wanted: &Wanted,
+        keys: &Arc<[Arc<str>]>,
+        tracks: bool,
+    ) -> Result<Vacancies, LockError> {
+        let bytes = keys.iter().map(|key| key.len() + COMMAND).sum();
+        let room = self.pacing.result(wanted.origin, bytes).await;
+        let _room = room.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
+        let _place = self.begin_attempt(wanted).await?;
+        let deadline = self.deadline();
+        let ask = |position: usize| async move {
+            let node = Arc::clone(&self.nodes[position]);
+            let survey = deadline
+                .limit(node.survey(Arc::clone(keys), tracks, deadline))
+                .await;
+            (
+                position,
+                survey.and_then(|survey| survey.vote.clone().map(|()| survey)),
+            )
+        };
+        let mut answers: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
+        let (mut surveys, mut replies) = (Vec::new(), vec![Reply::None; self.nodes.len()]);
+        let (mut most_free, mut missing) = (0, self.nodes.len());
+        while most_free < self.majority()
+            && (most_free + missing >= self.majority() || surveys.len() < self.majority())
+            && let Some((position, survey)) = answers.next().await
+        {
+            missing -= 1;
+            replies[position] = Some(survey.map(|survey| {
+                surveys.push(survey);
+                Answer::Held(LockOwner(Box::default()))
+            }));
+            most_free = free_on(&surveys, keys.len()).max().unwrap_or(0);
+        }
+        if surveys.len() < self.majority() {
+            return Err(refusal::error(self, wanted, Decision::NoQuorum, &replies));
+        }
+        let free = (0..).zip(free_on(&surveys, keys.len()));
+        let free = free.filter_map(|(index, nodes)| (nodes >= self.majority()).then_some(index));
+        let times = surveys
+            .iter()
+            .flat_map(|survey| survey.taken.iter().flatten());
+        let first_end = times.min().copied().filter(|end| *end < Duration::MAX);
+        let mut busy = refusal::error(self, wanted, Decision::Busy, &replies);
+        if let (LockError::Busy { retry_after, .. }, Some(end)) = (&mut busy, first_end) {
+            *retry_after = end;
+        }
+        Ok(Vacancies {
+            free: free.collect(),
+            first_end,
+            busy,
+            watches: surveys
+                .into_iter()
+                .flat_map(|survey| survey.watches)
+                .collect(),
+        })
+    }
+}
+
+/// For each permit, on how many nodes it is free.
+fn free_on(surveys: &[Survey], permits: usize) -> impl Iterator<Item = usize> {
+    (0..permits).map(move |index| {
+        let is_free = |survey: &&Survey| survey.taken.get(index) == Some(&None);
+        surveys.iter().filter(is_free).count()
+    })
+}
