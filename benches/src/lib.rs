@@ -7,12 +7,14 @@
 //! - [`contention`]: measures one lock that many tasks want, and [`processes`] does the same with several processes
 //! - [`exclusion`]: detects two holders at the same time
 //! - [`servers`]: starts servers, counts commands, and finds keys that were left behind
+//! - [`distance`]: delays the answers of a server
 //! - [`results`], [`report`], [`figures`]: tables, goals and numbers
 //! - [`machine`]: describes the machine
 
 pub mod clients;
 pub mod contention;
 pub mod cycles;
+pub mod distance;
 pub mod exclusion;
 pub mod figures;
 pub mod machine;

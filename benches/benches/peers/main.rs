@@ -8,7 +8,6 @@
 mod attribute;
 mod busy;
 mod cancelled;
-mod distance;
 mod fenced;
 mod one_process;
 mod processes;

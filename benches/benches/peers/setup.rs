@@ -13,7 +13,7 @@ use lock_benches::machine::{load, machine, redis_version};
 use lock_benches::servers::{self, CommandCounter, delete_keys, leftover_keys};
 use lock_tests::Fleet;
 
-use crate::distance::delayed;
+use lock_benches::distance::delayed;
 
 pub(crate) const NODES: usize = 5;
 

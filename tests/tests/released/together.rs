@@ -1,7 +1,7 @@
 //! Processes of the last release and of this version use the same servers, as in a rollout.
 
 use super::pay;
-use lock_runtime::LockError;
+use lock_runtime::{LockError, LockRequest};
 use lock_tests::processes::Peer;
 use lock_tests::replicas::Replicas;
 use lock_tests::{DEADLINE, Fleet, Recorder, eventually, eventually_async};
@@ -113,6 +113,63 @@ async fn each_version_returns_and_clears_the_results_of_the_other() {
 
 mod heavy {
     use super::*;
+    use futures_util::future::join_all;
+    use std::cell::RefCell;
+    use std::collections::BTreeSet;
+
+    /// The release and each holder of permit 0 increment one number in two steps. No other permit has two holders.
+    #[tokio::test]
+    async fn the_release_and_different_permits_admit_at_most_five() {
+        let (fleet, record) = (Fleet::start(5), Recorder::new());
+        let counter = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&counter, "0").unwrap();
+        let managers = join_all((0..3).map(|_| fleet.patient_manager())).await;
+        let mut command = Command::new(released("lock_child"));
+        command
+            .args(["count", "old", "100"])
+            .arg(record.path())
+            .arg(counter.path());
+        command.env("LOCK_NODES", fleet.lock_nodes());
+        let mut old = Peer::start(command);
+        let (running, used) = (RefCell::new(BTreeSet::new()), RefCell::new(Vec::new()));
+        let read = || {
+            std::fs::read_to_string(&counter)
+                .unwrap()
+                .parse::<usize>()
+                .unwrap()
+        };
+        let task = async |task: usize| {
+            for _ in 0..30 {
+                let lock = managers[task % 3]
+                    .lock("counter")
+                    .ttl(DEADLINE)
+                    .wait_forever();
+                let lock = [None, Some(3), Some(5)][task % 3]
+                    .into_iter()
+                    .fold(lock, LockRequest::permits);
+                let lease = lock.acquire().await.unwrap();
+                assert!(running.borrow_mut().insert(lease.permit()));
+                let seen = (lease.permit() == 0).then(read);
+                tokio::time::sleep(Duration::from_millis(5)).await;
+                if let Some(seen) = seen {
+                    std::fs::write(&counter, (seen + 1).to_string()).unwrap();
+                }
+                running.borrow_mut().remove(&lease.permit());
+                used.borrow_mut().push(lease.permit());
+            }
+        };
+        let (_, (status, _)) = tokio::join!(
+            join_all((0..18).map(task)),
+            old.finish_within(10 * DEADLINE)
+        );
+        assert!(status.success());
+        let used = used.take();
+        assert_eq!(
+            read(),
+            100 + used.iter().filter(|permit| **permit == 0).count()
+        );
+        assert_eq!(BTreeSet::from_iter(used), (0..5).collect());
+    }
 
     #[tokio::test]
     async fn both_versions_exclude_each_other_under_faults() {

@@ -334,3 +334,26 @@ async fn a_commit_ends_the_doubt_and_a_rollback_leaves_it() {
     ));
     assert_eq!(rows(&postgres), "1");
 }
+
+/// Both bodies are open at the same time, so a claim of the permit's key would roll one back.
+#[tokio::test]
+async fn permits_work_around_and_inside_a_transaction() {
+    #[distributed_lock(key = "pay:{key}", ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(key = "outer", ttl = "30s", permits = 2)]
+    async fn pay(db: &PgPool, key: u32, both: &Barrier) -> Result<i64, Error> {
+        call_provider(both).await?;
+        book(tx, "account", "").await
+    }
+    #[distributed_lock(key = "provider", ttl = "30s", permits = 2)]
+    async fn call_provider(both: &Barrier) -> Result<(), LockError> {
+        both.wait().await;
+        Ok(())
+    }
+    let ((postgres, db), locks, both) = (start().await, alone(), Barrier::new(2));
+    let calls = join_all((0..2).map(|key| pay(&db, key, &both)));
+    assert!(locks.scope(calls).await.iter().all(Result::is_ok));
+    assert_eq!(rows(&postgres), "2");
+    let lock = locks.lock("k").ttl(TTL).permits(2).transaction(&db);
+    let refused = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await;
+    assert!(matches!(refused, Err(LockError::InvalidCall { .. })));
+}

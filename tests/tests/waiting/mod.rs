@@ -5,6 +5,7 @@ mod cancelled_at_random;
 mod fairness;
 mod handover;
 mod memory;
+mod permits;
 mod queue;
 mod several_keys;
 mod soak;

@@ -7,7 +7,7 @@ use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 /// Returns a URL under which each answer of the server is late by this time. It works until the process ends.
-pub(crate) fn delayed(server: SocketAddr, delay: Duration) -> String {
+pub fn delayed(server: SocketAddr, delay: Duration) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("cannot listen");
     let url = format!("redis://{}", listener.local_addr().expect("no address"));
     spawn(move || {

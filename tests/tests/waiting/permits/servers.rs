@@ -1,0 +1,113 @@
+//! Several managers share the permits on real servers.
+
+use super::*;
+use lock_tests::{Cluster, DEADLINE, Fleet, eventually};
+
+/// With five nodes, a count on each node would admit 16.
+#[tokio::test]
+async fn managers_that_ask_at_once_get_exactly_ten_permits() {
+    let fleet = Fleet::start(5);
+    let managers = join_all((0..4).map(|_| fleet.patient_manager())).await;
+    let calls = (0..24).map(|call| one_of(&managers[call % 4], 10).acquire());
+    let (held, refused): (Vec<_>, Vec<_>) =
+        join_all(calls).await.into_iter().partition(Result::is_ok);
+    let mut held: Vec<_> = held.into_iter().flatten().collect();
+    assert!(refused.into_iter().all(|call| call.unwrap_err().is_busy()));
+    // On a busy machine, a split vote can end without a winner.
+    while held.len() < 10 {
+        held.push(
+            one_of(&managers[0], 10)
+                .wait(DEADLINE)
+                .acquire()
+                .await
+                .unwrap(),
+        );
+    }
+    assert_eq!(indices(&held), (0..10).collect::<Vec<_>>());
+    assert!(
+        one_of(&managers[0], 10)
+            .acquire()
+            .await
+            .unwrap_err()
+            .is_busy()
+    );
+    drop(held);
+    fleet.assert_no_keys("*exports*").await;
+}
+
+#[tokio::test]
+async fn a_waiter_is_told_of_the_release_of_any_permit() {
+    let fleet = Fleet::start(3);
+    let (holder, waiter) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let (mut held, mut taken) = (take(&holder, 4, 4).await, Vec::new());
+    while let Some(lease) = held.pop() {
+        let permit = lease.permit();
+        let waiting = tokio::spawn(one_of(&waiter, 4).wait(DEADLINE).acquire());
+        let is_watched = || {
+            fleet
+                .servers()
+                .iter()
+                .filter(|server| server.tracks_keys())
+                .count()
+                >= 2
+        };
+        eventually(DEADLINE, "the nodes track the permits", is_watched).await;
+        drop(lease);
+        let next = waiting.await.unwrap().unwrap();
+        assert_eq!(next.permit(), permit);
+        taken.push(next);
+    }
+}
+
+#[tokio::test]
+async fn an_outage_is_not_busy_and_a_waiter_outlasts_it() {
+    let fleet = Fleet::start(5);
+    fleet.bootstrap().await;
+    let (holder, locks) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let mut held = take(&holder, 100, 99).await;
+    eventually(DEADLINE, "all nodes have the permits", || {
+        fleet
+            .servers()
+            .iter()
+            .all(|server| server.keys("*exports*").len() == 99)
+    })
+    .await;
+    fleet.servers()[0].kill();
+    fleet.servers()[1].kill();
+    held.extend(take(&locks, 100, 1).await);
+    assert_eq!(indices(&held).len(), 100);
+    assert!(one_of(&locks, 100).acquire().await.unwrap_err().is_busy());
+    fleet.servers()[2].pause();
+    let waiting = tokio::spawn(one_of(&holder, 100).wait_forever().acquire());
+    assert!(one_of(&locks, 100).acquire().await.unwrap_err().is_outage());
+    fleet.servers()[2].resume();
+    let free = held.pop().unwrap().permit();
+    assert_eq!(waiting.await.unwrap().unwrap().permit(), free);
+}
+
+#[tokio::test]
+async fn permits_work_in_a_cluster_whatever_braces_the_key_has() {
+    let cluster = Cluster::start().await;
+    let (first, second) = (cluster.manager().await, cluster.manager().await);
+    for key in ["plain", "{tag}ged", "a}b", "{}"] {
+        let take = |locks: &LockManager| locks.lock(key).ttl(TTL).permits(3).acquire();
+        let held = [take(&first).await, take(&second).await, take(&first).await];
+        assert_eq!(indices(&held.map(Result::unwrap)[..]), [0, 1, 2]);
+    }
+}
+
+mod heavy {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_thousand_calls_that_try_once_get_a_thousand_permits() {
+        let fleet = Fleet::start(3);
+        let (first, second) = (fleet.patient_manager().await, fleet.patient_manager().await);
+        let mut held = take(&first, 1024, 900).await;
+        held.extend(take(&second, 1024, 124).await);
+        assert_eq!(indices(&held).len(), 1024);
+        assert!(one_of(&second, 1024).acquire().await.unwrap_err().is_busy());
+        drop(held);
+        fleet.assert_no_keys("*exports*").await;
+    }
+}
