@@ -54,7 +54,7 @@
 //! | `macros` (default) | the attribute [`distributed_lock`](macro@crate::distributed_lock) |
 //! | `axum` | [`LockError`] as an HTTP response: 429 if the lock is busy, 503 in an outage |
 //! | `cron` | `cron`, `zone` and `catch_up`: jobs with a cron expression |
-//! | `metrics` | metrics through the crate `metrics` |
+//! | `metrics` | metrics through the crate `metrics`, and the module `buckets` |
 //! | `remember` | `remember` and `request`: a retry gets the stored result of the first call |
 //! | `sqlx-08`, `sqlx-09` | the pools of that version of sqlx as `database`. Only 0.9 needs Rust 1.94 |
 //! | `tls` | `rediss://` URLs, and the type `Tls` |
@@ -93,6 +93,8 @@ pub use quorum::Tick;
 #[cfg(feature = "remember")]
 pub use remember::{Remember, Remembered, Stop};
 pub use telemetry::Stats;
+#[cfg(feature = "metrics")]
+pub use telemetry::buckets;
 pub use token::LockOwner;
 /// The version of rustls that [`Tls::rustls_config`] takes.
 #[cfg(feature = "tls")]

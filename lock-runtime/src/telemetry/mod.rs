@@ -12,6 +12,8 @@ mod report;
 mod span;
 mod stats;
 
+#[cfg(feature = "metrics")]
+pub use metrics::buckets;
 pub use stats::Stats;
 
 pub(crate) use labels::{

@@ -4,6 +4,7 @@
 //! The name of a series is created once for each function and node. Its handle is looked up each time, so a recorder
 //! can be installed later.
 
+pub mod buckets;
 mod calls;
 mod catalogue;
 mod nodes;

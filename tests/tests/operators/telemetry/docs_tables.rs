@@ -60,6 +60,17 @@ async fn the_docs_match_the_emitted_telemetry_and_keys_only_appear_at_debug_leve
     check_events(&recorder);
 }
 
+#[test]
+fn each_histogram_has_rising_buckets() {
+    let mut histograms = documented_metrics();
+    histograms.retain(|_, (kind, _)| kind.starts_with("histogram"));
+    let buckets: BTreeMap<_, _> = lock_runtime::buckets::ALL.iter().copied().collect();
+    assert!(histograms.keys().eq(buckets.keys()), "{buckets:?}");
+    for (name, bounds) in buckets {
+        assert!(bounds.is_sorted_by(|low, high| low < high), "{name}");
+    }
+}
+
 /// The table has exactly the metrics and labels that were emitted and described.
 fn check_metrics(nodes: &[String]) {
     let mut emitted: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
