@@ -4,6 +4,7 @@
 //! next caller gets the permit.
 
 mod attempts;
+mod long_wait;
 mod permits;
 mod release_watch;
 mod standby;
@@ -74,7 +75,8 @@ impl Acquirer {
         };
         let acquired = {
             let work = pin!(self.acquire_until(&options, until, metrics, attempts));
-            self.quorum.runtime.run(work).await
+            let runtime = &self.quorum.runtime;
+            long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
         };
         let acquired = acquired.unwrap_or_else(|| {
             let reason = "the thread or runtime of the lock manager has stopped, or has no timer";
@@ -153,7 +155,7 @@ impl Acquirer {
                         }
                     };
                     record_wait(Some(key));
-                    let turn = place.wait(until).await?;
+                    let turn = long_wait::turn(place, options, until, now).await?;
                     record_wait(None);
                     turn
                 }

@@ -11,7 +11,7 @@ use futures_util::future::{Either, select, select_all};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::release_watch::{AFTER_THE_NEXT, POLL, WATCHED_POLL, new_waiter};
-use super::{Acquirer, new_queue};
+use super::{Acquirer, long_wait, new_queue};
 use crate::error::LockError;
 use crate::local_queue::{Pool, QueuePermit, Until};
 use crate::node::{PermitKeys, WaiterId};
@@ -40,13 +40,11 @@ impl Acquirer {
         let (key, quorum) = (options.first_key(), &self.quorum);
         let caller = self.pools.enter(&key, permits, || new_queue(quorum));
         let first = async {
-            let joined = caller
-                .0
-                .queue
-                .join(&key, options.needs(), until, quorum.runtime.now());
+            let now = quorum.runtime.now();
+            let joined = caller.0.queue.join(&key, options.needs(), until, now);
             let first = match joined {
                 Ok(first) => first,
-                Err(place) => place?.wait(until).await?.permit,
+                Err(place) => long_wait::turn(place?, options, until, now).await?.permit,
             };
             let search = Search {
                 acquirer: self,
