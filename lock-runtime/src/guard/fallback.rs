@@ -67,27 +67,24 @@ pub trait FromOutage: Sized {
     fn from_outage(error: LockError) -> Self;
 }
 
-/// A return type with a value for "skipped". For functions with `on_busy = skip` and `on_error`.
+/// A return type with a value for "skipped". For jobs and `on_busy = skip`, with `on_error`.
 #[diagnostic::on_unimplemented(
-    message = "a function under `#[distributed_lock(on_busy = skip)]` that returns `{Self}` has no value for \"skipped\"",
-    label = "cannot be skipped",
-    note = "return `()`, `Option<_>`, `Result<(), E>` or `Result<Option<_>, E>`",
-    note = "or give the value to return: `on_busy = <expression or closure>`",
-    note = "`every` and `tick` skip quietly unless you write `on_busy = error`"
+    message = "a function under `#[distributed_lock]` that returns `{Self}` has no value for a call that is skipped",
+    label = "if the lock is busy or the work is already done, the function has to return without running",
+    note = "return `Result<Option<_>, E>` to get `Ok(None)` for such a call, or return `Result<(), E>`, `Option<_>` or `()`",
+    note = "or give the value in the attribute, such as `on_busy = Ok(0)`, or get an error with `on_busy = error`"
 )]
 pub trait SkipValue: Sized {
     /// The value for "skipped".
     fn skipped() -> Self;
 }
 
-/// A return type that can also report an outage. For functions with `on_busy = skip` and without `on_error`.
+/// A return type that can also report an outage. For jobs and `on_busy = skip`, without `on_error`.
 #[diagnostic::on_unimplemented(
-    message = "a function under `#[distributed_lock(on_busy = skip)]` that returns `{Self}` has no value for \"skipped\"",
-    label = "cannot be skipped",
-    note = "return `()`, `Option<_>`, `Result<(), E>` or `Result<Option<_>, E>`, where \
-            `E: From<lock_runtime::LockError>` reports an outage",
-    note = "or give the value to return: `on_busy = <expression or closure>`",
-    note = "`every` and `tick` skip quietly unless you write `on_busy = error`"
+    message = "a function under `#[distributed_lock]` that returns `{Self}` has no value for a call that is skipped",
+    label = "if the lock is busy or the work is already done, the function has to return without running",
+    note = "return `Result<Option<_>, E>` to get `Ok(None)` for such a call, or return `Result<(), E>`, `Option<_>` or `()`",
+    note = "or give the value in the attribute, such as `on_busy = Ok(0)`, or get an error with `on_busy = error`"
 )]
 pub trait Skipped: SkipValue + FromOutage {
     /// The value for "skipped" if the lock is busy or the job is done. Otherwise, the value that reports the error.
@@ -155,10 +152,10 @@ impl<T> Skipped for Option<T> {}
 impl<E: LockFailure> Skipped for Result<(), E> {}
 impl<T, E: LockFailure> Skipped for Result<Option<T>, E> {}
 
-/// The return type of a job with `every` or `tick`.
+/// The return type of a job.
 #[diagnostic::on_unimplemented(
-    message = "`every` and `tick` cannot know whether a function that returns `{Self}` has succeeded",
-    label = "a job that fails runs again, so it has to report whether it succeeded",
+    message = "a job that returns `{Self}` cannot report whether it has succeeded",
+    label = "a job runs again if it has failed",
     note = "return `()`, `Option<_>` or `Result<_, E>`; only an `Err` means that it failed"
 )]
 pub trait JobResult {

@@ -26,4 +26,25 @@ async fn a_lease_has_no_result(locks: LockManager) {
     let _ = locks.lock("report").tick(1).acquire().await;
 }
 
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", on_error = |error| Err(error))]
+async fn with_on_error() -> Result<usize, LockError> {
+    Ok(8)
+}
+
+// The ways out that the message names.
+#[distributed_lock(key = "report", ttl = "30s", every = "5m")]
+async fn with_option() -> Result<Option<usize>, LockError> {
+    Ok(Some(8))
+}
+
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", on_busy = Ok(0))]
+async fn with_value() -> Result<usize, LockError> {
+    Ok(8)
+}
+
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", on_busy = error)]
+async fn with_error() -> Result<usize, LockError> {
+    Ok(8)
+}
+
 fn main() {}
