@@ -12,7 +12,7 @@ use super::{Quorum, Wanted, refusal};
 use crate::error::LockError;
 use crate::node::{Answer, LockOwner, Survey, Watch};
 
-/// About how many bytes the question for one key has, besides the key.
+/// About how many bytes the question for one key has without the key.
 const COMMAND: usize = 64;
 
 /// See the [module](self).
