@@ -76,12 +76,12 @@ pub use config::{LockManagerBuilder, NodeSpec, memory};
 pub use deprecated::{Holding, Shutdown, Verdict};
 pub use error::{AlreadyInstalled, ConfigError, LastRun, LockError, NodeVote, ReleaseError, Vote};
 pub use guard::{Finish, assert_held};
-pub use jobs::Once;
 #[cfg(feature = "cron")]
 pub use jobs::cron::{Cron, CronError, ToCron};
 pub use jobs::repeat::{Repeat, Repeatable};
+pub use jobs::{AsyncMethod, Once};
 pub use key::LockKey;
-pub use lead::{Lead, Term};
+pub use lead::{Lead, Restartable, RestartingLead, Term};
 pub use lease::Lease;
 pub use manager::{Always, LockManager, LockRequest, ShutdownReport, install, installed};
 pub use node::Holder;

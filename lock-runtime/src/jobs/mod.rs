@@ -5,10 +5,12 @@
 pub(crate) mod call;
 #[cfg(feature = "cron")]
 pub(crate) mod cron;
+mod method;
 mod mistakes;
 pub(crate) mod repeat;
 pub(crate) mod reports;
 mod request;
 mod timetable;
 
+pub use method::AsyncMethod;
 pub use request::Once;

@@ -35,6 +35,12 @@ impl CallMetrics {
         Call(())
     }
 
+    pub(crate) fn leads(&self) -> Leading {
+        Leading(())
+    }
+
+    pub(crate) fn stands_by(&self) {}
+    pub(crate) fn leader_failed(&self) {}
     pub(crate) fn handed_over(&self) {}
     pub(crate) fn held(&self, _: Duration, _: Duration) {}
     pub(crate) fn cancelled(&self, _: Cancellation) {}
@@ -48,6 +54,9 @@ impl CallMetrics {
     pub(crate) fn job(&self, _: Option<Duration>) {}
     pub(crate) fn succeeded(&self, _: Duration) {}
 }
+
+#[derive(Debug)]
+pub(crate) struct Leading(());
 
 #[derive(Debug)]
 pub(crate) struct Call(());

@@ -4,11 +4,13 @@ mod closures;
 mod cron;
 mod every;
 mod lead;
+mod methods;
 mod mistakes;
 mod pods;
 mod recipes;
 mod records;
 mod repeat;
+mod restart;
 mod tick;
 
 use std::time::Duration;

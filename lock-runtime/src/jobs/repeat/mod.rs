@@ -6,6 +6,7 @@ mod plan;
 #[cfg(feature = "cron")]
 mod tests;
 
+use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -19,6 +20,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::sleep;
 
+use super::AsyncMethod;
 use super::reports::{InvalidKeys, JobId, Report, Reports};
 use crate::error::{LockError, Redacted, panic_text, without_keys};
 use crate::manager::LockManager;
@@ -61,10 +63,53 @@ impl LockManager {
         F: FnMut() -> Fut + Send + 'static,
         Fut: Future<Output: Repeatable> + Send + 'static,
     {
+        self.repeat_as(std::any::type_name::<F>(), call)
+    }
+
+    /// The same as [`repeat`](Self::repeat) for a method that takes `&self`. `value` may also be in an `Arc`.
+    ///
+    /// ```
+    /// use lock_runtime::{LockError, LockManager, distributed_lock};
+    ///
+    /// struct Billing;
+    ///
+    /// impl Billing {
+    ///     #[distributed_lock(key = "cron:invoices", ttl = "30s", every = "5m")]
+    ///     async fn send_invoices(&self) -> Result<(), LockError> {
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let (locks, billing) = (LockManager::in_memory(), Billing);
+    /// tokio::spawn(locks.repeat_with(billing, Billing::send_invoices));
+    /// # }
+    /// ```
+    ///
+    /// For a method with parameters, pass `async |billing: &Billing| billing.remind(30).await`.
+    pub fn repeat_with<S, T, M, R>(&self, value: S, method: M) -> Repeat
+    where
+        S: Borrow<T> + Send + Sync + 'static,
+        T: ?Sized + 'static,
+        M: for<'a> AsyncMethod<'a, T, (), R> + Send + Sync + 'static,
+        R: Repeatable + 'static,
+    {
+        let shared = Arc::new((value, method));
+        self.repeat_as(std::any::type_name::<M>(), move || {
+            let shared = Arc::clone(&shared);
+            async move { shared.1.call_on(shared.0.borrow(), ()).await }
+        })
+    }
+
+    fn repeat_as<F, Fut>(&self, closure: &'static str, call: F) -> Repeat
+    where
+        F: FnMut() -> Fut + Send + 'static,
+        Fut: Future<Output: Repeatable> + Send + 'static,
+    {
         let attempts = Arc::new(AtomicU32::new(DEFAULT_ATTEMPTS));
         let repeating = Repeating {
             locks: self.clone(),
-            closure: std::any::type_name::<F>(),
+            closure,
             attempts: Arc::clone(&attempts),
             plans: HashMap::new(),
             invalid_keys: InvalidKeys::default(),

@@ -10,8 +10,8 @@ use metrics::{Gauge, Key, Label, with_recorder};
 use tokio::time::Instant;
 
 use super::catalogue::{
-    ACQUISITIONS, CANCELLATIONS, HANDOVERS, HOLD, HOLD_RATIO, LAST_SUCCESS, LOSSES, OVERDUE,
-    PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, WAIT, WAITERS,
+    ACQUISITIONS, CANCELLATIONS, HANDOVERS, HOLD, HOLD_RATIO, LAST_SUCCESS, LEADER_FAILURES,
+    LEADERS, LOSSES, OVERDUE, PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, WAIT, WAITERS,
 };
 use super::{ByLabel, METADATA, count, introduce, observe, set};
 use crate::telemetry::{Cancellation, Loss, Outcome, RenewalOutcome, ResultOutcome};
@@ -231,6 +231,43 @@ impl CallMetrics {
 
     pub(crate) fn release_failed(&self) {
         count(&self.0.releases_failed, 1);
+    }
+
+    /// Creates the series of a leader. So an alert also finds a name that never had one.
+    pub(crate) fn stands_by(&self) {
+        self.leaders().increment(0.0);
+        count(&self.key(LEADER_FAILURES), 0);
+    }
+
+    /// A term begins.
+    pub(crate) fn leads(&self) -> Leading {
+        let leaders = self.leaders();
+        leaders.increment(1.0);
+        Leading(leaders)
+    }
+
+    pub(crate) fn leader_failed(&self) {
+        count(&self.key(LEADER_FAILURES), 1);
+    }
+
+    fn leaders(&self) -> Gauge {
+        with_recorder(|recorder| recorder.register_gauge(&self.key(LEADERS), &METADATA))
+    }
+
+    /// For a series that is too rare to store its name.
+    fn key(&self, metric: &'static str) -> Arc<Key> {
+        let label = Label::from_static_parts("name", self.0.name);
+        Arc::new(Key::from_parts(metric, vec![label]))
+    }
+}
+
+/// The term of a leader. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Leading(Gauge);
+
+impl Drop for Leading {
+    fn drop(&mut self) {
+        self.0.decrement(1.0);
     }
 }
 

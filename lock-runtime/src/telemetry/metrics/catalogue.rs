@@ -16,6 +16,8 @@ pub(super) const HANDOVERS: &str = "lock_handovers_total";
 pub(super) const LAST_SUCCESS: &str = "lock_job_last_success_timestamp_seconds";
 pub(super) const OVERDUE: &str = "lock_job_overdue_timestamp_seconds";
 pub(super) const PERIOD: &str = "lock_job_period_seconds";
+pub(super) const LEADERS: &str = "lock_leaders";
+pub(super) const LEADER_FAILURES: &str = "lock_leader_failures_total";
 pub(super) const ATTEMPTS: &str = "lock_quorum_attempts_total";
 pub(super) const ROUND_TRIP: &str = "lock_node_round_trip_seconds";
 pub(super) const FAILURES: &str = "lock_node_failures_total";
@@ -39,6 +41,7 @@ pub(super) fn describe() {
             RESULTS,
             "Calls with remember, by what happened to their result",
         ),
+        (LEADER_FAILURES, "Failed tasks of a leader with restart"),
         (HANDOVERS, "Locks handed over within the process"),
         (
             ATTEMPTS,
@@ -48,6 +51,7 @@ pub(super) fn describe() {
     ];
     let gauges = [
         (WAITERS, Unit::Count, "Calls that are waiting for a lock"),
+        (LEADERS, Unit::Count, "Tasks that run as the leader"),
         (UP, Unit::Count, "Whether the node is connected and answers"),
         (VOTES, Unit::Count, "Whether the vote of the node counts"),
         (

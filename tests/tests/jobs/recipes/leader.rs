@@ -1,7 +1,7 @@
 use std::time::Duration;
-use lock_runtime::{LockError, LockManager};
+use lock_runtime::LockManager;
 
-async fn run_indexer(locks: LockManager) -> Result<(), LockError> {
-    let leader = locks.lead("indexer").ttl(Duration::from_secs(15));
-    leader.run(|term| consume(term.fence())).await
+fn start_indexer(locks: &LockManager) {
+    let leader = locks.lead("indexer").name("indexer").ttl(Duration::from_secs(15));
+    tokio::spawn(leader.restart().run(|term| consume(term.fence())));
 }

@@ -16,6 +16,16 @@ fn the_page_prints_these_recipes() {
 
 mod month {
     include!("month.rs");
+
+    #[tokio::test]
+    async fn the_job_skips_at_noon() {
+        let billing = Billing::default();
+        let noon = UNIX_EPOCH + YEAR_2030 + Duration::from_secs(12 * 3600);
+        LockManager::in_memory_at(noon)
+            .scope(billing.remind())
+            .await;
+        assert_eq!(billing.0.load(Ordering::Relaxed), 0);
+    }
 }
 
 /// 03:00 in Berlin is 02:00 in UTC.
@@ -124,22 +134,31 @@ mod leader {
     use crate::jobs::pods::*;
     include!("leader.rs");
 
-    async fn consume(_fence: u64) {
+    async fn consume(_fence: u64) -> std::io::Result<()> {
         work().await;
+        Err(std::io::Error::other("no database"))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_standby_takes_over_after_a_panic_and_a_rollout() {
-        let main = |locks: &LockManager| tokio::spawn(run_indexer(locks.clone()));
         PANICS.set(1);
         TAKES.set(DAY);
-        let old = start(main);
+        let old = start(start_indexer);
         until("01 00:05").await;
-        start(main);
+        start(start_indexer);
         let stopping = tokio::time::Instant::now();
         stop(old).await;
         assert!(stopping.elapsed() < SECOND);
         until("01 00:10").await;
         assert_eq!(begun(), ["01 00:00", "01 00:00", "01 00:05"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_remains_after_each_replica_has_failed() {
+        start(start_indexer);
+        until("01 00:01").await;
+        TAKES.set(DAY);
+        until("01 00:02").await;
+        assert_eq!(begun().last().expect("a term"), "01 00:01");
     }
 }

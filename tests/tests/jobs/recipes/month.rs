@@ -1,18 +1,32 @@
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, atomic::{AtomicU32, Ordering}};
 use std::time::{Duration, UNIX_EPOCH};
 use lock_runtime::{LockManager, distributed_lock};
 
-static RUNS: AtomicU32 = AtomicU32::new(0);
+const YEAR_2030: Duration = Duration::from_secs(1_893_456_000);
 
-#[distributed_lock(key = "cron:reminders", ttl = "30s", cron = "0 9 * * MON-FRI")]
-async fn send_reminders() {
-    RUNS.fetch_add(1, Ordering::Relaxed);
+#[derive(Default)]
+struct Billing(AtomicU32);
+
+impl Billing {
+    #[distributed_lock(key = "cron:reminders", ttl = "30s", cron = "0 3 * * MON-FRI")]
+    async fn remind(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn reminds_at_three() {
+    let billing = Billing::default();
+    let due = UNIX_EPOCH + YEAR_2030 + Duration::from_secs(3 * 3600);
+    LockManager::in_memory_at(due).scope(billing.remind()).await;
+    assert_eq!(billing.0.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn january_2030_has_23_reminders() {
-    let new_year = UNIX_EPOCH + Duration::from_secs(1_893_456_000);
-    tokio::spawn(LockManager::in_memory_at(new_year).repeat(send_reminders));
+async fn january_has_23_reminders() {
+    let billing = Arc::new(Billing::default());
+    let locks = LockManager::in_memory_at(UNIX_EPOCH + YEAR_2030);
+    tokio::spawn(locks.repeat_with(billing.clone(), Billing::remind));
     tokio::time::sleep(Duration::from_secs(31 * 24 * 3600)).await;
-    assert_eq!(RUNS.load(Ordering::Relaxed), 23);
+    assert_eq!(billing.0.load(Ordering::Relaxed), 23);
 }

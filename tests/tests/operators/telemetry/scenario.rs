@@ -157,6 +157,15 @@ impl Scenario {
         assert!(panics.await.expect_err("the call panics").is_panic());
         self.split_vote().await;
         self.jobs().await;
+        self.leader().await;
+    }
+
+    /// A leader that fails once, with its key in the error.
+    async fn leader(&self) {
+        let mut results = [Err(key("leader")), Ok(())].into_iter();
+        let leader = self.locks.lead(key("leader")).ttl(LONG).restart();
+        let ended = leader.run(|_| std::future::ready(results.next().expect("two terms")));
+        ended.await.expect("the second term succeeds");
     }
 
     /// A job that skips, one that is late, and one whose last run is cleared.

@@ -1,18 +1,27 @@
 //! Runs a task on one replica, while the others stand by.
 
+mod restart;
+
+use std::borrow::Borrow;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
 use crate::error::LockError;
+use crate::jobs::AsyncMethod;
 use crate::key::LockKey;
 use crate::lease::Lease;
 use crate::manager::{LockManager, LockRequest};
 use crate::quorum::Origin;
+use crate::telemetry::CallMetrics;
 use crate::util::time::Backoff;
+
+pub use restart::{Restartable, RestartingLead};
 
 /// The pauses in an outage, and after a lost lock.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -25,7 +34,7 @@ impl LockManager {
     /// # async fn index(_fence: u64) {}
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
     /// # let locks = lock_runtime::LockManager::in_memory();
-    /// let leader = locks.lead("indexer").ttl(Duration::from_secs(15));
+    /// let leader = locks.lead("indexer").name("indexer").ttl(Duration::from_secs(15)).restart();
     /// leader.run(|term| async move { index(term.fence()).await }).await?;
     /// # Ok(()) }
     /// ```
@@ -68,13 +77,72 @@ impl Lead {
 
     /// Waits for the lock, even through outages, and runs the task inside [`scope`](LockManager::scope). If the lock is
     /// lost, it stops the task and waits again. If the task ends, it releases the lock and returns the value. A panic
-    /// releases the lock, and reaches the caller.
+    /// releases the lock, and reaches the caller. In both cases, this replica no longer stands by. To prevent that, add
+    /// [`restart`](Self::restart).
+    ///
+    /// Anything that the task has spawned is not stopped with it.
     ///
     /// # Errors
     ///
     /// [`LockError::ShuttingDown`] when a shutdown begins. The task is then stopped at its next `.await`, unless it is
     /// [`graceful`](Self::graceful). Another error means that the settings are invalid.
-    pub async fn run<F, Fut>(self, mut task: F) -> Result<Fut::Output, LockError>
+    pub async fn run<F, Fut>(self, task: F) -> Result<Fut::Output, LockError>
+    where
+        F: FnMut(Term) -> Fut,
+        Fut: Future,
+    {
+        match AssertUnwindSafe(self.until_end(task)).catch_unwind().await {
+            Ok(ended) => ended.inspect(|_| self.log_end("returned")),
+            Err(panic) => {
+                self.log_end("panicked");
+                resume_unwind(panic)
+            }
+        }
+    }
+
+    /// The same as [`run`](Self::run) for a method that takes `&self` and the [`Term`]. `value` may also be in an `Arc`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use lock_runtime::{LockManager, Term};
+    /// struct Outbox;
+    ///
+    /// impl Outbox {
+    ///     async fn relay(&self, term: Term) -> std::io::Result<()> {
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let (locks, outbox) = (LockManager::in_memory(), Outbox);
+    /// let leader = locks.lead("outbox").name("outbox").ttl(Duration::from_secs(15));
+    /// tokio::spawn(leader.restart().run_with(outbox, Outbox::relay));
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`run`](Self::run).
+    #[expect(clippy::manual_async_fn, reason = "the signature promises `Send`")]
+    pub fn run_with<S, T, M, R>(
+        self,
+        value: S,
+        method: M,
+    ) -> impl Future<Output = Result<R, LockError>> + Send
+    where
+        S: Borrow<T> + Send + Sync,
+        T: ?Sized + 'static,
+        M: for<'a> AsyncMethod<'a, T, (Term,), R> + Send + Sync,
+        R: Send,
+    {
+        async move {
+            self.run(|term| method.call_on(value.borrow(), (term,)))
+                .await
+        }
+    }
+
+    /// Runs the task in each term of this replica, until the task ends by itself.
+    async fn until_end<F, Fut>(&self, mut task: F) -> Result<Fut::Output, LockError>
     where
         F: FnMut(Term) -> Fut,
         Fut: Future,
@@ -82,6 +150,7 @@ impl Lead {
         let (manager, key) = (&self.locks.inner, self.request.options.first_key());
         let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
         while manager.quorum.lifecycle.is_open() {
+            self.metrics().stands_by();
             let term = self
                 .request
                 .clone()
@@ -118,6 +187,7 @@ impl Lead {
             name = self.request.options.name,
             "this process is the leader"
         );
+        let _leading = self.metrics().leads();
         if self.is_graceful {
             return Some(task.await);
         }
@@ -125,6 +195,21 @@ impl Lead {
         match select(pin!(shutdown), pin!(task)).await {
             Either::Left(_) => None,
             Either::Right((value, _)) => Some(value),
+        }
+    }
+
+    fn metrics(&self) -> CallMetrics {
+        self.locks.inner.meters.of(self.request.options.name)
+    }
+
+    /// In a shutdown, the end of a task is expected.
+    fn log_end(&self, outcome: &'static str) {
+        if self.locks.inner.quorum.lifecycle.is_open() {
+            tracing::warn!(
+                name = self.request.options.name,
+                outcome,
+                "the task of the leader has ended, so this process no longer stands by"
+            );
         }
     }
 }

@@ -1,0 +1,182 @@
+//! A leader that stands by again after its task has failed.
+
+use std::borrow::Borrow;
+use std::convert::Infallible;
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::sleep;
+
+use super::{Lead, Term};
+use crate::error::{LockError, panic_text, without_keys};
+use crate::jobs::AsyncMethod;
+use crate::util::time::now;
+
+/// A standby notices a release within this time, so it gets the next term.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+
+/// A task must work again within ten seconds after the cause of its failures is gone.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+
+/// After this time without a failure, the next pause is the first one.
+const HEALTHY: Duration = Duration::from_secs(60);
+
+impl Lead {
+    /// If the task returns `Err` or panics, this replica logs the error, releases the lock, and stands by again.
+    ///
+    /// Before that, it pauses. The pause doubles from half a second to five seconds. After a minute without a failure, it
+    /// is short again.
+    pub fn restart(self) -> RestartingLead {
+        RestartingLead(self)
+    }
+}
+
+/// A request to be the leader, which survives failures of its task. Created by [`Lead::restart`].
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is run"]
+#[non_exhaustive]
+pub struct RestartingLead(Lead);
+
+impl RestartingLead {
+    /// See [`Lead::ttl`].
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self(self.0.ttl(ttl))
+    }
+
+    /// See [`Lead::name`].
+    pub fn name(self, name: &'static str) -> Self {
+        Self(self.0.name(name))
+    }
+
+    /// See [`Lead::graceful`].
+    pub fn graceful(self) -> Self {
+        Self(self.0.graceful())
+    }
+
+    /// The same as [`Lead::run`], but only a task that succeeds ends it. It returns the value inside `Ok`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Lead::run`]. A shutdown also ends a pause.
+    pub async fn run<F, Fut, T>(self, mut task: F) -> Result<T, LockError>
+    where
+        F: FnMut(Term) -> Fut,
+        Fut: Future<Output: Restartable<Value = T>>,
+    {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let began = now();
+            if let Some(value) = self
+                .0
+                .until_end(|term| self.attempt(&mut task, term))
+                .await?
+            {
+                self.0.log_end("returned");
+                return Ok(value);
+            }
+            if now().saturating_duration_since(began) >= HEALTHY {
+                pause = FIRST_PAUSE;
+            }
+            let acquirer = &self.0.locks.inner.acquirer;
+            acquirer.pause(async move { sleep(pause).await }).await?;
+            pause = pause.saturating_mul(2).min(LONGEST_PAUSE);
+        }
+    }
+
+    /// The same as [`run`](Self::run) for a method, as in [`Lead::run_with`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`run`](Self::run).
+    #[expect(clippy::manual_async_fn, reason = "the signature promises `Send`")]
+    pub fn run_with<S, T, M, R>(
+        self,
+        value: S,
+        method: M,
+    ) -> impl Future<Output = Result<R::Value, LockError>> + Send
+    where
+        S: Borrow<T> + Send + Sync,
+        T: ?Sized + 'static,
+        M: for<'a> AsyncMethod<'a, T, (Term,), R> + Send + Sync,
+        R: Restartable<Value: Send>,
+    {
+        async move {
+            self.run(|term| method.call_on(value.borrow(), (term,)))
+                .await
+        }
+    }
+
+    /// Returns `None` if the task has failed. It logs before the release, because a shutdown only waits for the release.
+    fn attempt<'a, F, Fut, T>(
+        &'a self,
+        task: &mut F,
+        term: Term,
+    ) -> impl Future<Output = Option<T>> + use<'a, F, Fut, T>
+    where
+        F: FnMut(Term) -> Fut,
+        Fut: Future<Output: Restartable<Value = T>>,
+    {
+        let task = catch_unwind(AssertUnwindSafe(|| task(term)));
+        async move {
+            let ended = match task {
+                Ok(task) => {
+                    let task = AssertUnwindSafe(async { task.await.into_result() });
+                    task.catch_unwind().await
+                }
+                Err(panic) => Err(panic),
+            };
+            let ended = ended.unwrap_or_else(|panic| Err(panic_text(&*panic)));
+            ended.map_err(|error| self.log_failure(&error)).ok()
+        }
+    }
+
+    fn log_failure(&self, error: &str) {
+        let options = &self.0.request.options;
+        let (name, error) = (options.name, without_keys(error, &options.keys));
+        tracing::error!(name, error, "the task of the leader failed, restarting");
+        self.0.metrics().leader_failed();
+    }
+}
+
+/// What the task of a leader with [`restart`](Lead::restart) can return.
+#[diagnostic::on_unimplemented(
+    message = "`restart` cannot log the failure of a task that returns `{Self}`",
+    note = "return `()`, or `Result<_, E>` where `E: Debug`"
+)]
+pub trait Restartable {
+    /// The value of a task that has succeeded.
+    type Value;
+
+    /// Returns that value.
+    ///
+    /// # Errors
+    ///
+    /// The text for the log, if the task has failed.
+    fn into_result(self) -> Result<Self::Value, String>;
+}
+
+impl Restartable for () {
+    type Value = ();
+
+    fn into_result(self) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl Restartable for Infallible {
+    type Value = Self;
+
+    fn into_result(self) -> Result<Self, String> {
+        Ok(self)
+    }
+}
+
+impl<T, E: Debug> Restartable for Result<T, E> {
+    type Value = T;
+
+    fn into_result(self) -> Result<T, String> {
+        self.map_err(|error| format!("{error:?}"))
+    }
+}
