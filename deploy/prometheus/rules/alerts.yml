@@ -281,3 +281,29 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.name }} has not succeeded for {{ $value | humanizeDuration }}"
           description: "The job has missed a run in all processes. It fails, hangs, or is not called any more."
           runbook_url: https://example.com/deploy/runbook.md#lockjoboverdue
+
+      # A leader of an earlier version has no gauge, but it renews its lock.
+      - alert: LockLeaderMissing
+        expr: |
+          sum by (namespace, job, name) (lock_leaders) == 0
+          unless sum by (namespace, job, name) (
+            increase(lock_renewals_total{outcome="renewed"}[5m]) unless on (namespace, job, instance, name) lock_leaders
+          ) > 0
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.name }} has no leader"
+          description: "No process runs the task. It has ended in all of them, it fails at once, or none gets the lock."
+          runbook_url: https://example.com/deploy/runbook.md#lockleadermissing
+
+      # `for` is longer than the window, so one short outage does not fire it.
+      - alert: LockLeaderFailing
+        expr: sum by (namespace, job, name) (increase(lock_leader_failures_total[5m])) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.job }}: the leader {{ $labels.name }} keeps failing"
+          description: "Its task returns an error or panics, and is restarted each time. The log has the error."
+          runbook_url: https://example.com/deploy/runbook.md#lockleaderfailing
