@@ -89,10 +89,12 @@ async fn count_successes(locks: &LockManager, options: &Options) -> io::Result<(
 #[cfg(feature = "metrics")]
 async fn serve_metrics(address: SocketAddr) -> Result<(), Box<dyn Error>> {
     // Without buckets, the exporter creates summaries, which the alerts cannot use.
-    let buckets = [0.001, 0.01, 0.05, 0.25, 0.5, 0.8, 1.0, 10.0, 60.0, 3600.0];
-    let metrics = metrics_exporter_prometheus::PrometheusBuilder::new()
-        .set_buckets(&buckets)?
-        .install_recorder()?;
+    let mut builder = metrics_exporter_prometheus::PrometheusBuilder::new();
+    for &(name, bounds) in lock_runtime::buckets::ALL {
+        let name = metrics_exporter_prometheus::Matcher::Full(name.into());
+        builder = builder.set_buckets_for_metric(name, bounds)?;
+    }
+    let metrics = builder.install_recorder()?;
     let upkeep = metrics.clone();
     tokio::spawn(async move {
         loop {

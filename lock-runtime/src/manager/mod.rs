@@ -77,6 +77,8 @@ impl LockManager {
     ///
     /// It follows tokio's clock, so a test can pause the time. It only works in the tokio runtime that creates it, and
     /// that runtime needs its timer. `#[tokio::main]` and `#[tokio::test]` have one.
+    ///
+    /// A function with `cron` skips if it is not due. To test it, use [`in_memory_at`](Self::in_memory_at).
     #[must_use]
     pub fn in_memory() -> Self {
         Self::in_memory_at(SystemTime::now())
