@@ -69,7 +69,8 @@ pub use admin::check::{
     DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity,
 };
 pub use admin::{
-    Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, StoredResult,
+    Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, Permit,
+    StoredResult,
 };
 pub use config::{LockManagerBuilder, NodeSpec, memory};
 #[expect(deprecated)]

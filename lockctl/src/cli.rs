@@ -61,7 +61,13 @@ enum Command {
         format: Format,
     },
     /// Take a lock from its holder, which stops at its next renewal
-    Release(admin::Target),
+    Release {
+        #[command(flatten)]
+        target: admin::Target,
+        /// Which permit to take, from 0 to 1023 [default: 0, which is the lock itself]
+        #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = clap::value_parser!(u16).range(0..=1023))]
+        permit: Option<u16>,
+    },
     /// Clear the last run of a job, so that the next call runs it again
     Rerun(admin::Target),
     /// Clear a result of `remember`, so that the next call runs again, even if it is a payment
@@ -99,7 +105,13 @@ fn execute() -> Result<(), Exit> {
             format,
         )),
         Command::Inspect { key, format } => block_on(admin::inspect(&settings, &key, format)),
-        Command::Release(target) => change(Change::Release { must_be_held: true }, target),
+        Command::Release { target, permit } => {
+            let release = Change::Release {
+                must_be_held: true,
+                permit: permit.map(usize::from),
+            };
+            change(release, target)
+        }
         Command::Rerun(target) => change(Change::Rerun, target),
         Command::ClearResult(target) => change(Change::ClearResult, target),
         Command::Check(format) => block_on(admin::check(&settings, format)),

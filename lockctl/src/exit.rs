@@ -77,8 +77,9 @@ impl From<LockError> for Exit {
 
 impl From<ConfigError> for Exit {
     fn from(error: ConfigError) -> Self {
+        let is_set = |name| std::env::var_os(name).is_some();
         match error {
-            ConfigError::NoNodes if std::env::var_os("LOCK_FENCE").is_some() => Self::new(
+            ConfigError::NoNodes if is_set("LOCK_FENCE") || is_set("LOCK_PERMIT") => Self::new(
                 USAGE,
                 "LOCK_NODES is hidden from this command; add --pass-nodes to the outer lockctl",
             ),

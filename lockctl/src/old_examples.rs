@@ -91,6 +91,7 @@ pub fn lock() -> ExitCode {
             Action::Inspect => return admin::inspect(&settings, &key, TEXT).await,
             Action::Release => Change::Release {
                 must_be_held: false,
+                permit: None,
             },
             Action::Rerun => Change::Rerun,
             Action::ClearResult => Change::ClearResult,

@@ -18,6 +18,8 @@ use crate::util::fmt::{Rounded, Table, Visible};
 pub struct ForceRelease {
     /// The key of the lock.
     pub key: LockKey,
+    /// The index of the permit. 0 is the lock itself.
+    pub permit: usize,
     /// The result on each node.
     pub nodes: Vec<NodeRelease>,
     needed: usize,
@@ -40,6 +42,7 @@ pub struct NodeRelease {
 impl ForceRelease {
     pub(super) fn new(
         key: LockKey,
+        permit: usize,
         needed: usize,
         nodes: impl IntoIterator<Item = (Arc<str>, Result<Taken, NodeError>)>,
     ) -> Self {
@@ -59,6 +62,7 @@ impl ForceRelease {
         });
         Self {
             key,
+            permit,
             nodes: nodes.collect(),
             needed,
         }
@@ -102,7 +106,10 @@ impl NodeRelease {
 
 impl fmt::Display for ForceRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = Visible(self.key.as_str());
+        let mut key = Visible(self.key.as_str()).to_string();
+        if self.permit > 0 {
+            key = format!("{key} (permit {})", self.permit);
+        }
         match self.free_in() {
             None => writeln!(
                 f,

@@ -26,7 +26,22 @@ pub struct Inspection {
     pub result: Option<StoredResult>,
     /// A function has passed its point of no return, and has no result. If the lock is held, it may still be running.
     pub doubt: Option<Doubt>,
+    /// The [permits](crate::LockRequest::permits) from 1 that are not free, in order. Permit 0 is the lock itself, which
+    /// `nodes` and [`status`](Self::status) describe.
+    pub permits: Vec<Permit>,
+    /// Why `permits` may be incomplete, in words for an operator.
+    pub permits_error: Option<Arc<str>>,
     needed: usize,
+}
+
+/// A permit that is not free.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Permit {
+    /// The same number as [`Lease::permit`](crate::Lease::permit).
+    pub index: usize,
+    /// Its state on all nodes together.
+    pub status: LockStatus,
 }
 
 /// The mark of a [point of no return](crate::Lease::point_of_no_return).
@@ -214,6 +229,8 @@ impl Inspection {
             last_run,
             result,
             doubt,
+            permits: Vec::new(),
+            permits_error: None,
             needed,
         }
     }
@@ -334,7 +351,20 @@ impl fmt::Display for Inspection {
             table.push(node.cells());
         }
         let key = Visible(self.key.as_str());
-        writeln!(f, "{key}: {}", self.status())?;
+        let status = self.status();
+        if self.permits.is_empty() {
+            writeln!(f, "{key}: {status}")?;
+        } else {
+            writeln!(f, "{key} (permit 0): {status}")?;
+        }
+        for Permit { index, status } in &self.permits {
+            writeln!(f, "{key} (permit {index}): {status}")?;
+        }
+        if let Some(error) = &self.permits_error
+            && status != LockStatus::Unknown
+        {
+            writeln!(f, "other permits: unknown: {error}")?;
+        }
         if let Some(last_run) = &self.last_run {
             writeln!(f, "last run: {last_run}, by {}", last_run.owner)?;
         }
@@ -343,6 +373,9 @@ impl fmt::Display for Inspection {
         }
         if let Some(doubt) = &self.doubt {
             writeln!(f, "in doubt: {doubt}")?;
+        }
+        if !self.permits.is_empty() {
+            write!(f, "\npermit 0 on each node:")?;
         }
         write!(f, "\n{table}")
     }

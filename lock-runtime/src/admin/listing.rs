@@ -10,9 +10,10 @@ use futures_util::future::{Either, join_all, select};
 use tokio::sync::oneshot;
 
 use super::inspection::{Inspection, LockStatus, left};
+use super::permits;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
-use crate::node::{Deadline, KeyState, NodeError, Scan};
+use crate::node::{Deadline, KeyState, NodeError, PermitKeys, Scan, permit_of};
 use crate::quorum::Quorum;
 use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, Table};
@@ -81,9 +82,14 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
         .iter()
         .map(|node| deadline.limit(Arc::clone(node).scan(Arc::clone(scan))));
     let (mut found, mut errors) = (BTreeSet::new(), Vec::new());
+    let mut first_permits = BTreeSet::new();
     for answer in join_all(scans).await {
         for key in answer.iter().flatten() {
-            scan.add(&mut found, key);
+            if permit_of(key).is_some() {
+                first_permits.insert(key.clone());
+            } else {
+                scan.add(&mut found, key);
+            }
         }
         errors.push(answer.err());
     }
@@ -104,12 +110,12 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
                     *error = Some(failed.clone());
                 }
             }
-            let lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
-            if lock.status() != LockStatus::Free
-                || lock.last_run.is_some()
-                || lock.doubt.is_some()
-                || is_unreadable(&lock)
-            {
+            let mut lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
+            let first_permit = || PermitKeys::of(key.prefixed(&quorum.prefix)).key(1);
+            if !first_permits.is_empty() && first_permits.contains(&*first_permit()) {
+                permits::add(quorum, &mut lock, &mut errors).await;
+            }
+            if has_own_row(&lock) || !lock.permits.is_empty() || lock.permits_error.is_some() {
                 locks.push(lock);
             }
         }
@@ -139,6 +145,14 @@ async fn states(
     asked.await
 }
 
+/// Whether there is something to show, apart from the other permits.
+fn has_own_row(lock: &Inspection) -> bool {
+    lock.status() != LockStatus::Free
+        || lock.last_run.is_some()
+        || lock.doubt.is_some()
+        || is_unreadable(lock)
+}
+
 fn is_unreadable(lock: &Inspection) -> bool {
     lock.nodes.iter().any(|node| node.is_unreadable)
 }
@@ -151,35 +165,53 @@ fn name(owner: &LockOwner) -> String {
     }
 }
 
-fn cells(lock: &Inspection) -> [String; 5] {
-    let none = || "-".to_owned();
-    let status = lock.status();
-    let (expires, holder) = match &status {
+fn none() -> String {
+    "-".to_owned()
+}
+
+fn cells(key: String, status: &LockStatus, last_run: String) -> [String; 5] {
+    let (expires, holder) = match status {
         LockStatus::Held { owner, remaining } | LockStatus::Forced { owner, remaining } => {
             (left(*remaining), name(owner))
         }
         _ => (none(), none()),
     };
-    let last_run = match (&lock.last_run, &lock.doubt) {
+    [key, status.name().to_owned(), expires, holder, last_run]
+}
+
+fn last_run(lock: &Inspection) -> String {
+    match (&lock.last_run, &lock.doubt) {
         (_, Some(doubt)) => format!("in doubt: {doubt}"),
         (Some(run), _) => format!("{run}, by {}", name(&run.owner)),
         _ if is_unreadable(lock) => "unreadable".to_owned(),
         _ => none(),
-    };
-    [
-        Escaped(lock.key.as_str()).to_string(),
-        status.name().to_owned(),
-        expires,
-        holder,
-        last_run,
-    ]
+    }
 }
 
 impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::headed(["key", "state", "expires in", "holder", "last run"]);
         for lock in &self.locks {
-            table.push(cells(lock));
+            let key = Escaped(lock.key.as_str());
+            let permit = |index| format!("{key} (permit {index})");
+            if has_own_row(lock) {
+                let key = if lock.permits.is_empty() {
+                    key.to_string()
+                } else {
+                    permit(0)
+                };
+                table.push(cells(key, &lock.status(), last_run(lock)));
+            }
+            for other in &lock.permits {
+                table.push(cells(permit(other.index), &other.status, none()));
+            }
+            if lock.permits_error.is_some() {
+                table.push(cells(
+                    format!("{key} (other permits)"),
+                    &LockStatus::Unknown,
+                    none(),
+                ));
+            }
         }
         table.fmt(f)
     }

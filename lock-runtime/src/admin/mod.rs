@@ -4,39 +4,58 @@ pub(crate) mod check;
 mod force_release;
 mod inspection;
 mod listing;
+mod permits;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::NodeError;
+use crate::node::{MOST_PERMITS, NodeError};
 use crate::quorum::Quorum;
 use crate::telemetry::report;
 
 pub use force_release::{ForceRelease, NodeRelease};
-pub use inspection::{Doubt, Inspection, LockStatus, NodeInspection, StoredResult};
+pub use inspection::{Doubt, Inspection, LockStatus, NodeInspection, Permit, StoredResult};
 pub use listing::Listing;
 pub(crate) use listing::list;
+
+const STOPPED: &str = "the lock manager has stopped";
 
 /// See [`LockManager::inspect`](crate::LockManager::inspect).
 pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
     let (work, inspected) = (Arc::clone(quorum), key.clone());
     let answers = answers(quorum, async move { work.inspect(&inspected).await }).await;
-    Ok(Inspection::new(key, quorum.majority(), answers))
+    let mut lock = Inspection::new(key, quorum.majority(), answers);
+    let (work, mut whole) = (Arc::clone(quorum), lock.clone());
+    let work = async move {
+        permits::add(&work, &mut whole, &mut vec![None; work.nodes().len()]).await;
+        whole
+    };
+    let whole = quorum.runtime.run_to_end(work).await;
+    Ok(whole.unwrap_or_else(|| {
+        lock.permits_error = Some(STOPPED.into());
+        lock
+    }))
 }
 
-/// See [`LockManager::force_release`](crate::LockManager::force_release).
+/// See [`LockManager::force_release_permit`](crate::LockManager::force_release_permit).
 pub(crate) async fn force_release(
     quorum: &Arc<Quorum>,
     key: LockKey,
+    permit: usize,
     max_ttl: Duration,
 ) -> Result<ForceRelease, LockError> {
     check_key(quorum, &key)?;
+    let Some(index) = u16::try_from(permit).ok().filter(|it| *it < MOST_PERMITS) else {
+        let last = MOST_PERMITS - 1;
+        let reason = format!("there is no permit {permit}; use an index from 0 to {last}").into();
+        return Err(LockError::InvalidCall { key, reason });
+    };
     let (work, taken) = (Arc::clone(quorum), key.clone());
     let work = async move {
-        let answers = work.force_release(&taken, max_ttl).await;
+        let answers = work.force_release(&taken, index, max_ttl).await;
         let reached = answers.iter().filter(|answer| answer.is_ok()).count();
         report(move || {
             tracing::debug!(key = taken.as_str(), "the lock that is taken by force");
@@ -45,7 +64,7 @@ pub(crate) async fn force_release(
         answers
     };
     let answers = answers(quorum, work).await;
-    Ok(ForceRelease::new(key, quorum.majority(), answers))
+    Ok(ForceRelease::new(key, permit, quorum.majority(), answers))
 }
 
 /// What an operator clears.
@@ -92,13 +111,7 @@ pub(crate) async fn clear(
         result
     };
     let result = quorum.runtime.run_to_end(work).await;
-    let stopped = || {
-        Err(LockError::no_quorum(
-            &key,
-            "the lock manager has stopped",
-            Vec::new(),
-        ))
-    };
+    let stopped = || Err(LockError::no_quorum(&key, STOPPED, Vec::new()));
     result.unwrap_or_else(stopped)
 }
 
@@ -118,7 +131,7 @@ async fn answers<T: Send + 'static>(
     work: impl Future<Output = Vec<Result<T, NodeError>>> + Send + 'static,
 ) -> Vec<(Arc<str>, Result<T, NodeError>)> {
     let answers = quorum.runtime.run_to_end(work).await.unwrap_or_default();
-    let stopped = || Err("the lock manager has stopped".into());
+    let stopped = || Err(STOPPED.into());
     let answers = answers.into_iter().chain(std::iter::repeat_with(stopped));
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     names.zip(answers).collect()

@@ -193,7 +193,9 @@ impl LockManager {
     /// # Ok(()) }
     /// ```
     ///
-    /// It takes at most four `node_timeout`s or one second, whichever is longer. Dropping the future is safe.
+    /// It also shows the [permits](Inspection::permits) in use. That makes two steps, and one more for each 64 permits.
+    /// A step takes at most four `node_timeout`s or one second, whichever is longer. A node that fails is not asked
+    /// again. Dropping the future is safe.
     ///
     /// # Errors
     ///
@@ -204,7 +206,7 @@ impl LockManager {
     }
 
     /// Lists the held locks, the last runs of jobs, and the keys in doubt, whose keys begin with `start`. It looks at the first `limit` keys in
-    /// alphabetical order, and changes nothing.
+    /// alphabetical order, and changes nothing. A lock and its [permits](Inspection::permits) count as one key.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -238,6 +240,7 @@ impl LockManager {
     ///
     /// - Any string under this key is treated as a lock and removed. Call [`inspect`](Self::inspect) first.
     /// - Later fencing tokens are still larger.
+    /// - Of a lock with permits, this takes only permit 0. See [`force_release_permit`](Self::force_release_permit).
     /// - Clients in other languages lose the lock too. It is then free when its TTL is over.
     /// - If all nodes that answer have lost the key, the lock [looks free](ForceRelease::was_free), and its holder keeps
     ///   it. Call this again after the next renewal, which restores the key.
@@ -250,7 +253,22 @@ impl LockManager {
     ///
     /// [`InvalidKey`](crate::LockError::InvalidKey) if the key cannot be a lock.
     pub async fn force_release(&self, key: impl Into<LockKey>) -> Result<ForceRelease, LockError> {
-        admin::force_release(&self.inner.quorum, key.into(), self.inner.max_ttl).await
+        self.force_release_permit(key, 0).await
+    }
+
+    /// Takes one [permit](LockRequest::permits) from its holder, in the same way as
+    /// [`force_release`](Self::force_release). [`Inspection::permits`] has the indexes.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidKey`](crate::LockError::InvalidKey) if the key cannot be a lock.
+    /// [`InvalidCall`](crate::LockError::InvalidCall) if `permit` is above 1,023.
+    pub async fn force_release_permit(
+        &self,
+        key: impl Into<LockKey>,
+        permit: usize,
+    ) -> Result<ForceRelease, LockError> {
+        admin::force_release(&self.inner.quorum, key.into(), permit, self.inner.max_ttl).await
     }
 
     /// Lets a job run again, although it has succeeded. For operators. It only clears the record, and starts no run.

@@ -5,6 +5,7 @@ mod memory;
 pub(crate) mod redis;
 mod reply;
 mod request;
+mod scanned;
 mod stored;
 pub(crate) mod watch;
 
@@ -27,7 +28,7 @@ pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, Found};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 /// Every kind of node refuses the same keys, so that a test in memory finds such a key.
-pub(crate) use redis::keys::{MOST_PERMITS, PermitKeys, is_alias, reserved};
+pub(crate) use redis::keys::{MOST_PERMITS, PermitKeys, is_alias, permit_of, reserved};
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request, Scan};
 pub(crate) use stored::record::{
@@ -104,7 +105,8 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
-    /// The keys of its locks, of its jobs with a record, and of its marks. Changes nothing.
+    /// The keys of its locks, of its jobs with a record, and of its marks. For a lock with other permits than 0, also the
+    /// key of permit 1. Changes nothing.
     fn scan(
         self: Arc<Self>,
         _: Arc<Scan>,

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::Quorum;
 use super::rules::votes::majority;
 use crate::key::LockKey;
-use crate::node::{Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, NodeError};
+use crate::node::{
+    Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, NodeError, PermitKeys,
+};
 
 /// The holder that a forced release has found on one node.
 type Answer = Result<Option<Holder>, NodeError>;
@@ -32,17 +34,18 @@ impl Quorum {
         .await
     }
 
-    /// Takes the lock from its holder.
+    /// Takes a permit from its holder. Permit 0 is the lock itself.
     ///
-    /// The holder may use the lock until its next renewal fails, or until its lease ends. So its renewals are refused
-    /// for that time, even on nodes where the lock is free. Otherwise it could get a majority again.
+    /// The holder may use the permit until its next renewal fails, or until its lease ends. So its renewals are refused
+    /// for that time, even on nodes where the permit is free. Otherwise it could get a majority again.
     pub(crate) async fn force_release(
         &self,
         key: &LockKey,
+        index: u16,
         max_ttl: Duration,
     ) -> Vec<Result<Taken, NodeError>> {
         self.startup.over().await;
-        let wire = key.prefixed(&self.prefix);
+        let wire = PermitKeys::of(key.prefixed(&self.prefix)).key(index);
         let request = |keep, refused| {
             Arc::new(ForceReleaseRequest {
                 key: Arc::clone(&wire),

@@ -40,9 +40,8 @@ pub(super) fn listing(listing: &Listing, prefix: &str) -> String {
     )
 }
 
-fn summary(lock: &Inspection, prefix: &str) -> Value {
-    let status = lock.status();
-    let (owner, remaining) = match &status {
+fn holder(status: &LockStatus) -> (Option<&LockOwner>, Option<Duration>) {
+    match status {
         LockStatus::Held {
             owner, remaining, ..
         }
@@ -50,13 +49,28 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             owner, remaining, ..
         } => (Some(owner), *remaining),
         _ => (None, None),
-    };
+    }
+}
+
+fn summary(lock: &Inspection, prefix: &str) -> Value {
+    let status = lock.status();
+    let (owner, remaining) = holder(&status);
+    let permits = lock.permits.iter().map(|permit| {
+        let (owner, remaining) = holder(&permit.status);
+        json!({
+            "permit": permit.index,
+            "state": permit.status.name(),
+            "holder": owner.and_then(LockOwner::label),
+            "expires_in_ms": remaining.map(millis),
+        })
+    });
     json!({
         "key": lock.key.as_str(),
         "redis_key": format!("{prefix}{}", lock.key.as_str()),
         "state": status.name(),
         "holder": owner.and_then(LockOwner::label),
         "expires_in_ms": remaining.map(millis),
+        "permits": lock.permits_error.is_none().then(|| permits.collect::<Value>()),
         "unreadable": lock.nodes.iter().any(|node| node.is_unreadable),
         "last_run": lock.last_run.as_ref().map(|run| json!({
             "age_ms": millis(run.age),

@@ -38,7 +38,10 @@ pub(crate) struct Target {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Change {
-    Release { must_be_held: bool },
+    Release {
+        must_be_held: bool,
+        permit: Option<usize>,
+    },
     Rerun,
     ClearResult,
 }
@@ -97,7 +100,11 @@ pub(crate) async fn inspect(settings: &Settings, key: &str, format: Format) -> R
     let lock = settings.manager()?.inspect(key).await?;
     let output = Output::of(&lock, settings);
     format.print(&output.text, &output.value)?;
-    Exit::unless(lock.status() != LockStatus::Unknown, OUTAGE)
+    let others = lock.permits.iter().map(|permit| &permit.status);
+    let is_known = others
+        .chain([&lock.status()])
+        .all(|status| *status != LockStatus::Unknown);
+    Exit::unless(is_known, OUTAGE)
 }
 
 pub(crate) async fn change(
@@ -114,14 +121,33 @@ pub(crate) async fn change(
     } else {
         let key = target.key.escape_debug();
         Err(nothing_done(&match change {
-            Change::Release { .. } => format!("add --yes to take {key} from its holder"),
+            Change::Release { permit, .. } => {
+                format!("add --yes to take {} from its holder", taken(&lock, permit))
+            }
             Change::Rerun => format!("add --yes to let the job {key} run again"),
             Change::ClearResult => format!("add --yes to clear the stored result of {key}"),
         }))
     };
     output.value["done"] = json!(result.is_ok());
     target.format.print(&output.text, &output.value)?;
+    if matches!(change, Change::Release { permit: None, .. }) && !lock.permits.is_empty() {
+        warn(&format!(
+            "other permits of {} are in use, and stay so; to take one, add --permit {}",
+            target.key.escape_debug(),
+            lock.permits[0].index
+        ));
+    }
     result
+}
+
+/// What a release takes, as part of a sentence.
+fn taken(lock: &Inspection, permit: Option<usize>) -> String {
+    let key = lock.key.as_str().escape_debug();
+    if permit.is_none() && lock.permits.is_empty() {
+        key.to_string()
+    } else {
+        format!("permit {} of {key}", permit.unwrap_or(0))
+    }
 }
 
 async fn apply(
@@ -144,12 +170,20 @@ async fn apply(
         }
     };
     match change {
-        Change::Release { must_be_held } => {
-            let forced = locks.force_release(&lock.key).await?;
+        Change::Release {
+            must_be_held,
+            permit,
+        } => {
+            let forced = locks
+                .force_release_permit(&lock.key, permit.unwrap_or(0))
+                .await?;
             output.add(&forced.to_string());
             output.value["free_in_ms"] = json!(forced.free_in().map(json::millis));
             if must_be_held && forced.is_complete() && forced.was_free() {
-                return Err(nothing_done(&format!("{key} is not held")));
+                return Err(nothing_done(&format!(
+                    "{} is not held",
+                    taken(lock, permit)
+                )));
             }
             return Exit::unless(forced.is_complete(), OUTAGE);
         }

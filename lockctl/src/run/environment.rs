@@ -6,9 +6,16 @@ use std::process::Command;
 use lock_runtime::Lease;
 use percent_encoding::percent_decode_str;
 
-pub(super) fn describe_lease(command: &mut Command, lease: &Lease) {
+/// Removes the variables that this lease lacks, because an outer `lockctl` may have set them for its own lock.
+pub(super) fn describe_lease(command: &mut Command, lease: &Lease, has_permits: bool) {
     command.env("LOCK_KEY", lease.key());
-    command.env("LOCK_FENCE", lease.fence().to_string());
+    if has_permits {
+        command.env("LOCK_PERMIT", lease.permit().to_string());
+        command.env_remove("LOCK_FENCE");
+    } else {
+        command.env("LOCK_FENCE", lease.fence().to_string());
+        command.env_remove("LOCK_PERMIT");
+    }
     match lease.due() {
         Some(due) => command.env(
             "LOCK_DUE",

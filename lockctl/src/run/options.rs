@@ -11,6 +11,7 @@ use crate::settings::duration;
 
 const AFTER_HELP: &str = "\
 The command gets LOCK_KEY, LOCK_FENCE and, with --cron or a time as --tick, LOCK_DUE.
+With --permits, it gets LOCK_PERMIT instead of LOCK_FENCE.
 If the lock is lost, its process group gets SIGTERM, and SIGKILL before the lease ends.
 
 The exit status is that of the command, or:
@@ -37,6 +38,9 @@ pub(crate) struct Options {
     /// How long to wait for the lock, or `forever` [default: try once]
     #[arg(long, value_name = "TIME", value_parser = wait)]
     pub(super) wait: Option<Duration>,
+    /// Let so many commands run at once, from 1 to 1024. Needs one --key, and no schedule
+    #[arg(long, value_name = "N", value_parser = permits, allow_negative_numbers = true, conflicts_with_all = ["schedule", "repeat"])]
+    pub(super) permits: Option<u16>,
     /// Stop the command before it has run for this time. At least --ttl
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) max_hold: Option<Duration>,
@@ -94,6 +98,12 @@ impl Options {
         if self.repeat && self.cron.is_none() && self.every.is_none() {
             return Err(Exit::new(USAGE, "--repeat needs --cron or --every"));
         }
+        if self.permits.is_some() && self.key.len() > 1 {
+            return Err(Exit::new(
+                USAGE,
+                "--permits needs exactly one --key; take the other keys with a second lockctl",
+            ));
+        }
         if let Some(text) = &self.cron {
             let zone = self.zone.as_deref().unwrap_or("UTC");
             let cron = text.parse::<Cron>().and_then(|cron| cron.zone(zone));
@@ -114,11 +124,14 @@ impl Options {
             .lock_all(&self.key)
             .name("lockctl")
             .ttl(self.ttl)
-            .fenced(true)
             .extend(!self.no_extend)
             .hold_at_least(self.hold_at_least.unwrap_or_default())
             // A lost lock must not be released before the command has ended.
             .on_lost(OnLost::Continue);
+        request = match self.permits {
+            Some(permits) => request.permits(permits),
+            None => request.fenced(true),
+        };
         if let Some(max_hold) = self.max_hold {
             request = request.max_hold(max_hold);
         }
@@ -155,6 +168,11 @@ fn wait(text: &str) -> Result<Duration, &'static str> {
         "forever" => Ok(Duration::MAX),
         _ => duration(text),
     }
+}
+
+fn permits(text: &str) -> Result<u16, &'static str> {
+    let number = text.parse().ok().filter(|it| (1..=1024).contains(it));
+    number.ok_or("write a whole number from 1 to 1024")
 }
 
 fn tick(text: &str) -> Result<Tick, &'static str> {

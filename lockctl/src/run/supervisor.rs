@@ -147,7 +147,7 @@ impl Supervisor {
         if !options.pass_nodes {
             environment::hide_passwords(&mut command);
         }
-        environment::describe_lease(&mut command, lease);
+        environment::describe_lease(&mut command, lease, options.permits.is_some());
         let (group, opener) = gate::spawn(command)?;
         Ok(Self {
             group,

@@ -4,6 +4,7 @@
 mod admin;
 mod faults;
 mod list;
+mod permits;
 mod run;
 mod site;
 mod storm;

@@ -6,6 +6,7 @@ mod force_release;
 mod inspect;
 mod kubernetes;
 mod logs;
+mod permits;
 mod prometheus;
 mod runbook;
 mod telemetry;

@@ -32,4 +32,25 @@ mod heavy {
         // With fewer events, the run would prove nothing.
         assert!(acquisitions >= 20 && faults >= 20, "{output}");
     }
+
+    #[tokio::test]
+    async fn faults_admit_no_more_bodies_than_permits() {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
+        command.args(["--seconds", "8", "--permits", "5"]);
+        let (status, lines) = Peer::start(command).finish().await;
+        let output = lines.join("\n");
+        assert!(status.success(), "{status}\n{output}");
+        // With fewer events, the run would prove nothing.
+        let [
+            ("acquisitions", 10..),
+            ("faults", 10..),
+            ("overlaps", 0),
+            ("fence_regressions", 0),
+            ("keys_left", 0),
+            ("most_bodies", 2..=5),
+        ] = numbers(&lines)[..]
+        else {
+            panic!("unexpected result:\n{output}");
+        };
+    }
 }

@@ -343,7 +343,7 @@ impl Node for MemoryNode {
         scan: Arc<Scan>,
     ) -> BoxFuture<'static, Result<BTreeSet<String>, NodeError>> {
         self.answer(|state| {
-            let mut found = BTreeSet::new();
+            let mut found = super::scanned::Scanned::default();
             for key in state
                 .locks
                 .by_key
@@ -351,9 +351,13 @@ impl Node for MemoryNode {
                 .chain(state.records.by_key.keys())
                 .chain(state.marks.by_key.keys())
             {
-                scan.add(&mut found, key);
+                if super::permit_of(key).is_some() {
+                    found.add_locks_of(&scan, key);
+                } else {
+                    scan.add(&mut found.locks, key);
+                }
             }
-            Ok(found)
+            Ok(found.into_keys())
         })
     }
 

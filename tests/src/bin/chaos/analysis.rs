@@ -15,6 +15,7 @@
 //! A client can be stopped after it has checked its lease and before it acts. Only a store that checks fencing tokens
 //! can reject this action. So the first action after a stop is no violation, but a second one is.
 
+use crate::bodies::Body;
 use lock_tests::recorder::{Act, Event};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -52,7 +53,7 @@ pub(crate) struct FaultCount {
 pub(crate) struct Findings {
     pub(crate) acquisitions: usize,
     /// How often a lock was handed over between two tasks of a client. The second task then has the next fencing
-    /// token.
+    /// token. Permits have none, so this stays zero for them.
     pub(crate) handed_over: usize,
     pub(crate) faults: BTreeMap<String, FaultCount>,
     /// A description of each overlap.
@@ -62,6 +63,8 @@ pub(crate) struct Findings {
     pub(crate) in_flight: usize,
     /// The number of holds that were longer than their first lease.
     pub(crate) renewed: usize,
+    /// When each hold was certainly valid.
+    pub(crate) bodies: Vec<Body>,
 }
 
 /// The client in the name of an owner.
@@ -246,6 +249,10 @@ impl Analyzer {
             let mut valid = key.holds;
             valid.retain(|hold| hold.entered < hold.valid_until());
             valid.sort_by_key(|hold| hold.entered);
+            self.findings.bodies.extend(valid.iter().map(|hold| Body {
+                client: hold.client().to_owned(),
+                time: hold.entered..hold.valid_until(),
+            }));
             let mut longest: Option<Hold> = None;
             for hold in valid {
                 if let Some(earlier) = &longest
@@ -282,10 +289,18 @@ impl fmt::Display for Findings {
         for (what, FaultCount { times, held }) in &self.faults {
             writeln!(f, "{what:<36} {times:>6}  {held}")?;
         }
+        write!(
+            f,
+            "{} of {} holds outlived their first lease",
+            self.renewed, self.acquisitions
+        )?;
+        if self.handed_over > 0 {
+            write!(f, ", {} were handed over", self.handed_over)?;
+        }
         writeln!(
             f,
-            "{} of {} holds outlived their first lease, {} were handed over; {} actions were in flight when their client was stopped",
-            self.renewed, self.acquisitions, self.handed_over, self.in_flight
+            "; {} actions were in flight when their client was stopped",
+            self.in_flight
         )?;
         for (name, violations) in [
             ("overlap", &self.overlaps),

@@ -1,7 +1,7 @@
 //! A client process. It uses several locks at a time, and records what it does with them.
 
 use crate::analysis::lease_note;
-use crate::settings::{KEYS, MAX_TTL, NODE_TIMEOUT, SHORTEST_TTL};
+use crate::settings::{CALM_BODY, KEYS, MAX_TTL, NODE_TIMEOUT, SHORTEST_TTL, Workload};
 use futures_util::future::join_all;
 use lock_runtime::{Lease, LockError, LockManager, distributed_lock};
 use lock_tests::Recorder;
@@ -14,6 +14,9 @@ use std::time::{Duration, SystemTime};
 /// How many calls a client makes at the same time.
 const CONCURRENT_CALLS: usize = 6;
 
+/// The same with permits.
+const CALLS_FOR_PERMITS: usize = 8;
+
 /// The time between two steps under a lock.
 const STEP_INTERVAL: Duration = Duration::from_millis(15);
 
@@ -25,11 +28,12 @@ struct Client {
     record: Recorder,
     locks: LockManager,
     entries: AtomicU32,
+    workload: Workload,
 }
 
 /// Uses locks until standard input ends. `clock_offset` is how many milliseconds the wall clock is ahead.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(name: &str, record: &str, clock_offset: i64) {
+pub(crate) async fn run(name: &str, record: &str, clock_offset: i64, workload: Workload) {
     let nodes = std::env::var("LOCK_NODES").expect("LOCK_NODES lists the nodes");
     let locks = LockManager::builder()
         .nodes(&nodes)
@@ -47,14 +51,22 @@ pub(crate) async fn run(name: &str, record: &str, clock_offset: i64) {
         record: Recorder::open(record),
         locks,
         entries: AtomicU32::new(0),
+        workload,
     };
-    join_all((0..CONCURRENT_CALLS).map(|_| client.use_locks())).await;
+    let calls = workload
+        .permits()
+        .map_or(CONCURRENT_CALLS, |_| CALLS_FOR_PERMITS);
+    join_all((0..calls).map(|_| client.use_locks())).await;
 }
 
 impl Client {
     async fn use_locks(&self) {
         while !INPUT_ENDED.load(Ordering::SeqCst) {
-            match self.use_lock().await {
+            let result = match self.workload.permits() {
+                None => self.use_lock().await,
+                Some(permits) => self.use_permit(permits).await,
+            };
+            match result {
                 Ok(())
                 | Err(
                     LockError::Busy { .. } | LockError::NoQuorum { .. } | LockError::Lost { .. },
@@ -71,12 +83,7 @@ impl Client {
         let wait = Duration::from_millis(fastrand::u64(..2000));
         let work_time = work_time();
         let request = self.locks.lock(key).fenced(true).wait(wait);
-        // Often the TTL of other callers too, because a lock is handed over only between calls with the same TTL.
-        let ttl = if fastrand::bool() {
-            MAX_TTL
-        } else {
-            MAX_TTL.mul_f64(fastrand::f64()).max(SHORTEST_TTL)
-        };
+        let ttl = ttl();
         match fastrand::u8(..3) {
             0 => {
                 request
@@ -102,22 +109,57 @@ impl Client {
         }
     }
 
+    /// Uses a permit, with `run` or with a lease. Each permit is a place of its own in the record.
+    async fn use_permit(&self, permits: u16) -> Result<(), LockError> {
+        let request = self.locks.lock(KEYS[0]).permits(permits);
+        let work = async |lease: &Lease, time| {
+            self.work(&format!("permit-{}", lease.permit()), lease, time)
+                .await;
+        };
+        if !self.workload.has_faults() {
+            let request = request.ttl(MAX_TTL).wait(Duration::from_secs(30));
+            return request
+                .run(|lease| async move { work(&lease, CALM_BODY).await })
+                .await;
+        }
+        let request = request
+            .ttl(ttl())
+            .wait(Duration::from_millis(fastrand::u64(..2000)));
+        if fastrand::bool() {
+            return request
+                .run(|lease| async move { work(&lease, work_time()).await })
+                .await;
+        }
+        work(&request.acquire().await?, work_time()).await;
+        Ok(())
+    }
+
     /// Checks the lease before each step. `run` and the attribute would do this too.
     async fn work(&self, key: &str, lease: &Lease, work_time: Duration) {
+        // A permit has no fencing token. A moment in which its lease is valid puts the holders in order too.
+        let order = match self.workload {
+            Workload::Locks => u128::from(lease.fence()),
+            _ => monotonic().as_nanos(),
+        };
         if lease.is_lost() {
             return;
         }
         let number = self.entries.fetch_add(1, Ordering::SeqCst);
-        let owner = format!("{}#{number}@{}", self.name, lease.fence());
+        let owner = format!("{}#{number}@{order}", self.name);
         let inside = self.record.enter(key, &owner);
         tokio::task::yield_now().await;
         let start = tokio::time::Instant::now();
+        let interval = if self.workload.has_faults() {
+            STEP_INTERVAL
+        } else {
+            CALM_BODY
+        };
         while !lease.is_lost() {
             step(&inside, lease);
             if start.elapsed() >= work_time {
                 break;
             }
-            tokio::time::sleep(STEP_INTERVAL).await;
+            tokio::time::sleep(interval).await;
         }
     }
 }
@@ -135,12 +177,25 @@ async fn guarded(
 
 /// Reads the clock before the lease. So the lease is valid for at least as long as the record says.
 fn step(inside: &Inside, lease: &Lease) {
+    let now = monotonic();
+    inside.step(&lease_note(now + lease.remaining()));
+}
+
+fn monotonic() -> Duration {
     let now = clock_gettime(ClockId::Monotonic);
-    let now = Duration::new(
+    Duration::new(
         u64::try_from(now.tv_sec).expect("the clock counts from the start of the machine"),
         u32::try_from(now.tv_nsec).expect("less than a second"),
-    );
-    inside.step(&lease_note(now + lease.remaining()));
+    )
+}
+
+/// Often the TTL of other callers too, because a lock is handed over only between calls with the same TTL.
+fn ttl() -> Duration {
+    if fastrand::bool() {
+        MAX_TTL
+    } else {
+        MAX_TTL.mul_f64(fastrand::f64()).max(SHORTEST_TTL)
+    }
 }
 
 /// Most calls are short, so that locks are handed over. Some are so long that the lock is renewed several times.

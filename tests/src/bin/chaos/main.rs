@@ -20,8 +20,12 @@
 //! The first promise holds only if the servers do not all lose their data within one `max_ttl`. So at most two
 //! servers fail at a time. A restarted server counts as failed until it votes again. The second promise also needs
 //! clocks that do not differ too much, see `settings.rs`.
+//!
+//! With `--permits N`, each client has eight tasks, and all share one key. Each permit is checked like a lock, and at
+//! most N bodies may run at once.
 
 mod analysis;
+mod bodies;
 mod client;
 mod runner;
 
@@ -29,49 +33,81 @@ mod settings;
 
 use lock_tests::Recorder;
 use runner::Outcome;
+use settings::{CLIENTS, Workload};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-const USAGE: &str = "\
-usage: scripts/chaos --seconds N [--record FILE] [--with PROGRAM]
+const DEFAULT_SECONDS: u64 = 30;
 
-Runs five servers and eight clients under faults for N seconds. The last line is
+const USAGE: &str = "\
+usage: scripts/chaos [--seconds N] [--permits P [--no-faults]] [--record FILE] [--with PROGRAM]
+
+Runs five servers and eight clients under faults for N seconds, by default 30. The last line is
     acquisitions=N faults=N overlaps=N fence_regressions=N keys_left=N
 and the exit status is 1 unless the last three are 0. FILE keeps the record of what the clients did.
-PROGRAM is another build of this program, which runs half of the clients. See scripts/released.";
+PROGRAM is another build of this program, which runs half of the clients. See scripts/released.
+
+With --permits, the clients share P permits of one key. The last line then ends with most_bodies=N, which must be at
+most P. With --no-faults, each body takes 20 ms. Use that to measure how well the permits are used and shared.";
+
+#[derive(Default)]
+struct Flags<'a> {
+    seconds: Option<u64>,
+    record: Option<&'a str>,
+    other: Option<PathBuf>,
+}
+
+fn parse<'a>(mut arguments: &[&'a str]) -> Option<(Flags<'a>, Workload)> {
+    let (mut flags, mut permits, mut has_faults) = (Flags::default(), None, true);
+    while let [flag, rest @ ..] = arguments {
+        if *flag == "--no-faults" {
+            (has_faults, arguments) = (false, rest);
+            continue;
+        }
+        let (value, rest) = rest.split_first()?;
+        match *flag {
+            "--seconds" => flags.seconds = Some(value.parse().ok()?),
+            "--record" => flags.record = Some(value),
+            "--with" => flags.other = Some(value.into()),
+            "--permits" => permits = Some(value.parse().ok().filter(|it| (1..=1024).contains(it))?),
+            _ => return None,
+        }
+        arguments = rest;
+    }
+    let workload = if has_faults {
+        permits.map_or(Workload::Locks, Workload::Permits)
+    } else {
+        Workload::Calm(permits?)
+    };
+    Some((flags, workload))
+}
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let (arguments, other) = match &arguments[..] {
-        [rest @ .., "--with", program] => (rest, Some(PathBuf::from(program))),
-        all => (all, None),
-    };
-    let (seconds, record) = match arguments[..] {
-        ["client", name, record, clock] => {
-            client::run(name, record, clock.parse().expect("milliseconds"));
+    match arguments[..] {
+        ["client", name, record, clock, ref flags @ ..] => {
+            let (_, workload) = parse(flags).expect("the flags of a workload");
+            client::run(name, record, clock.parse().expect("milliseconds"), workload);
             return ExitCode::SUCCESS;
         }
-        ["--seconds", seconds] => (seconds, Recorder::new()),
-        ["--seconds", seconds, "--record", record] => (seconds, Recorder::open(record)),
         ["--help"] => {
             println!("{USAGE}");
             return ExitCode::SUCCESS;
         }
-        _ => {
-            eprintln!("{USAGE}");
-            return ExitCode::from(2);
-        }
-    };
-    let Ok(seconds) = seconds.parse() else {
+        _ => {}
+    }
+    let Some((flags, workload)) = parse(&arguments) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
-    report(&runner::run(Duration::from_secs(seconds), record, other))
+    let time = Duration::from_secs(flags.seconds.unwrap_or(DEFAULT_SECONDS));
+    let record = flags.record.map_or_else(Recorder::new, Recorder::open);
+    report(&runner::run(time, record, flags.other, workload), workload)
 }
 
-fn report(outcome: &Outcome) -> ExitCode {
+fn report(outcome: &Outcome, workload: Workload) -> ExitCode {
     let Outcome {
         findings,
         keys_left,
@@ -81,14 +117,22 @@ fn report(outcome: &Outcome) -> ExitCode {
         println!("key left: {key}");
     }
     let faults: usize = findings.faults.values().map(|hits| hits.times).sum();
+    let (mut is_within_limit, mut most_bodies) = (true, String::new());
+    if let Some(permits) = workload.permits() {
+        let usage = bodies::Usage::of(&findings.bodies, CLIENTS);
+        println!("{usage}");
+        is_within_limit = usage.most <= usize::from(permits);
+        most_bodies = format!(" most_bodies={}", usage.most);
+    }
     println!(
-        "acquisitions={} faults={faults} overlaps={} fence_regressions={} keys_left={}",
+        "acquisitions={} faults={faults} overlaps={} fence_regressions={} keys_left={}{most_bodies}",
         findings.acquisitions,
         findings.overlaps.len(),
         findings.fence_regressions.len(),
         keys_left.len()
     );
-    let well = findings.overlaps.is_empty()
+    let well = is_within_limit
+        && findings.overlaps.is_empty()
         && findings.fence_regressions.is_empty()
         && keys_left.is_empty();
     if well {

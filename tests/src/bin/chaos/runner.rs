@@ -2,7 +2,7 @@
 
 use crate::analysis::{CONTINUED, FAULTS, Findings, KILLED, analyze, fault_note};
 use crate::settings::{
-    CLIENTS, CLOCK_OFFSETS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS, MAX_TTL, NODES,
+    CLIENTS, CLOCK_OFFSETS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS, MAX_TTL, NODES, Workload,
 };
 use lock_tests::fleet::{MARKER, voting_incarnation};
 use lock_tests::processes::Peer;
@@ -37,6 +37,7 @@ struct Run {
     end: Instant,
     /// Another build of this program, for half of the clients.
     other: Option<PathBuf>,
+    workload: Workload,
 }
 
 struct Client {
@@ -103,7 +104,12 @@ impl ServerFault {
 
 /// Makes servers and clients fail for this time. Then it waits until all clients have ended, and analyzes the record.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(time: Duration, record: Recorder, other: Option<PathBuf>) -> Outcome {
+pub(crate) async fn run(
+    time: Duration,
+    record: Recorder,
+    other: Option<PathBuf>,
+    workload: Workload,
+) -> Outcome {
     let options = (0..NODES).map(|node| match disk_of(node) {
         Disk::Keep => RedisServer::options().append_only("everysec"),
         Disk::Lose => RedisServer::options(),
@@ -114,9 +120,21 @@ pub(crate) async fn run(time: Duration, record: Recorder, other: Option<PathBuf>
             Some(command) => options.also_permitted(&format!("+{command}")),
             None => options,
         });
-    let fleet = Fleet::of(options).behind_proxies();
+    let mut fleet = Fleet::of(options);
+    if workload.has_faults() {
+        fleet = fleet.behind_proxies();
+    }
     fleet.bootstrap().await;
-    let client = |number| Mutex::new(Client::start(number, 1, &fleet, &record, other.as_deref()));
+    let client = |number| {
+        Mutex::new(Client::start(
+            number,
+            1,
+            &fleet,
+            &record,
+            other.as_deref(),
+            workload,
+        ))
+    };
     let run = Arc::new(Run {
         clients: std::array::from_fn(client),
         fault_record: record.enter(FAULTS, "conductor"),
@@ -126,13 +144,16 @@ pub(crate) async fn run(time: Duration, record: Recorder, other: Option<PathBuf>
         faults: AtomicUsize::new(0),
         end: Instant::now() + time,
         other,
+        workload,
     });
     let mut tasks = JoinSet::new();
-    for _ in 0..MAX_FAILING_SERVERS {
-        tasks.spawn(Arc::clone(&run).fail_servers());
-    }
-    for _ in 0..MAX_FAILING_CLIENTS {
-        tasks.spawn(Arc::clone(&run).fail_clients());
+    if workload.has_faults() {
+        for _ in 0..MAX_FAILING_SERVERS {
+            tasks.spawn(Arc::clone(&run).fail_servers());
+        }
+        for _ in 0..MAX_FAILING_CLIENTS {
+            tasks.spawn(Arc::clone(&run).fail_clients());
+        }
     }
     tasks.spawn(Arc::clone(&run).show_progress());
     while let Some(ended) = tasks.join_next().await {
@@ -156,6 +177,7 @@ impl Client {
         fleet: &Fleet,
         record: &Recorder,
         other: Option<&Path>,
+        workload: Workload,
     ) -> Self {
         let (kind, program) = match other {
             Some(other) if number >= CLIENTS / 2 => ("other", other.to_owned()),
@@ -170,6 +192,7 @@ impl Client {
             .args(["client", &name])
             .arg(record.path())
             .arg(CLOCK_OFFSETS[number].to_string())
+            .args(workload.flags())
             .env("LOCK_NODES", fleet.lock_nodes());
         Self {
             name,
@@ -271,6 +294,7 @@ impl Run {
             &self.fleet,
             &self.record,
             self.other.as_deref(),
+            self.workload,
         );
     }
 

@@ -2,6 +2,41 @@
 
 use std::time::Duration;
 
+/// What the clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Workload {
+    /// They use all [`KEYS`], with fencing tokens.
+    Locks,
+    /// They share so many permits of one key.
+    Permits(u16),
+    /// The same without faults. Each body takes [`CALM_BODY`].
+    Calm(u16),
+}
+
+impl Workload {
+    pub(crate) fn permits(self) -> Option<u16> {
+        match self {
+            Self::Locks => None,
+            Self::Permits(permits) | Self::Calm(permits) => Some(permits),
+        }
+    }
+
+    pub(crate) fn has_faults(self) -> bool {
+        !matches!(self, Self::Calm(_))
+    }
+
+    /// The flags that select it.
+    pub(crate) fn flags(self) -> Vec<String> {
+        let permits = self
+            .permits()
+            .map(|it| ["--permits".to_owned(), it.to_string()]);
+        let calm = (!self.has_faults()).then(|| "--no-faults".to_owned());
+        permits.into_iter().flatten().chain(calm).collect()
+    }
+}
+
+pub(crate) const CALM_BODY: Duration = Duration::from_millis(20);
+
 pub(crate) const NODES: usize = 5;
 
 /// How many servers may fail at a time. A restarted server counts as failed until it votes again.

@@ -9,6 +9,7 @@ use crate::node::redis::cluster::Servers;
 use crate::node::redis::connection::NOT_REDIS;
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
+use crate::node::scanned::Scanned;
 use crate::node::{Deadline, NodeError, RefusalKind, Scan};
 
 /// So many of the longest keys fit into one answer.
@@ -23,7 +24,7 @@ pub(in crate::node::redis) async fn all(
 ) -> Result<BTreeSet<String>, NodeError> {
     let deadline = || Deadline::within(scan.timeout);
     let pattern = pattern(&scan.start);
-    let mut found = BTreeSet::new();
+    let mut found = Scanned::default();
     for share in servers.wait_for_shares(&scan.start, deadline()).await? {
         // A cursor is only valid on the server that has returned it.
         let server = share.server.server(deadline()).await?;
@@ -32,11 +33,9 @@ pub(in crate::node::redis) async fn all(
             let (next, names) = deadline().limit(page(&server, cursor, &pattern)).await?;
             let mut candidates = Vec::new();
             for name in names.iter().filter_map(|name| str::from_utf8(name).ok()) {
-                for lock in keys::locks_of(name) {
-                    scan.add(&mut found, lock);
-                }
+                found.add_locks_of(scan, name);
                 // A service with a longer prefix has a key for its votes too.
-                if scan.needs(&found, name)
+                if scan.needs(&found.locks, name)
                     && !name.contains(keys::VOTES)
                     && keys::reserved(name, "").is_none()
                 {
@@ -48,7 +47,7 @@ pub(in crate::node::redis) async fn all(
                     try_join_all(names.iter().map(|name| is_lock(servers, name, deadline())));
                 for (name, is_lock) in names.iter().zip(deadline().limit(answers).await?) {
                     if is_lock {
-                        scan.add(&mut found, name);
+                        scan.add(&mut found.locks, name);
                     }
                 }
             }
@@ -58,7 +57,7 @@ pub(in crate::node::redis) async fn all(
             cursor = next;
         }
     }
-    Ok(found)
+    Ok(found.into_keys())
 }
 
 /// The key of a record has a brace before the prefix. With a leading `*`, one pass finds locks and records.

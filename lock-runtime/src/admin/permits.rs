@@ -1,0 +1,106 @@
+//! Reads the permits of a lock, apart from permit 0.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::inspection::{Inspection, LockStatus, Permit};
+use crate::node::{Holder, KeyState, MOST_PERMITS, NodeError, Pending, PermitKeys};
+use crate::quorum::Quorum;
+
+/// Renewals use the same connection, so only a few requests may be ahead of them.
+const AT_A_TIME: usize = 64;
+
+/// Adds the permits that are not free. One request finds them, and only their holders are read.
+///
+/// `failed`: the nodes that are not asked again, because each request would wait for them. This adds to them.
+pub(super) async fn add(quorum: &Quorum, lock: &mut Inspection, failed: &mut [Option<NodeError>]) {
+    let keys = PermitKeys::of(lock.key.prefixed(&quorum.prefix));
+    let keys: Arc<[_]> = (1..MOST_PERMITS).map(|index| keys.key(index)).collect();
+    let deadline = quorum.long_deadline();
+    let surveys = quorum.ask_all(deadline, |node, position| {
+        match &lock.nodes[position].error {
+            Some(error) => refuse(Arc::clone(error).into()),
+            None => unless(failed[position].as_ref(), || {
+                node.survey(Arc::clone(&keys), false, deadline)
+            }),
+        }
+    });
+    let surveys = surveys.await;
+    let mut errors: Vec<_> = surveys
+        .iter()
+        .map(|it| it.as_ref().err().cloned())
+        .collect();
+    let taken = || surveys.iter().flatten().map(|survey| &survey.taken);
+    if taken().count() < quorum.majority() {
+        let error = errors.iter().flatten().next();
+        lock.permits_error = error.cloned().map(NodeError::into_text);
+    }
+    let is_taken = |at: &usize| taken().any(|taken| matches!(taken.get(*at), Some(Some(_))));
+    let found: Vec<_> = (0..keys.len()).filter(is_taken).collect();
+    for found in found.chunks(AT_A_TIME) {
+        let asked = found.iter().map(|at| holders(quorum, &keys[*at], &errors));
+        for (at, holders) in found.iter().zip(join_all(asked).await) {
+            for (error, holder) in errors.iter_mut().zip(&holders) {
+                if let Err(failure @ NodeError::Failed(..)) = holder {
+                    *error = Some(failure.clone());
+                }
+            }
+            let status = status(quorum, lock, holders);
+            if status != LockStatus::Free {
+                lock.permits.push(Permit {
+                    index: at + 1,
+                    status,
+                });
+            }
+        }
+    }
+    for ((failed, error), node) in failed.iter_mut().zip(errors).zip(&lock.nodes) {
+        if node.error.is_none() && matches!(error, Some(NodeError::Failed(..))) {
+            *failed = error;
+        }
+    }
+}
+
+fn refuse<T: Send + Sync + 'static>(error: NodeError) -> Pending<T> {
+    Box::pin(ready(Err(error)))
+}
+
+fn unless<T: Send + Sync + 'static>(
+    error: Option<&NodeError>,
+    ask: impl FnOnce() -> Pending<T>,
+) -> Pending<T> {
+    error.cloned().map_or_else(ask, refuse)
+}
+
+async fn holders(
+    quorum: &Quorum,
+    key: &Arc<str>,
+    errors: &[Option<NodeError>],
+) -> Vec<Result<Option<Holder>, NodeError>> {
+    let deadline = quorum.long_deadline();
+    let asked = quorum.ask_all(deadline, |node, position| {
+        unless(errors[position].as_ref(), || {
+            node.holder(Arc::clone(key), deadline)
+        })
+    });
+    asked.await
+}
+
+/// A permit is on the same servers as its lock, so the same votes count.
+fn status(
+    quorum: &Quorum,
+    lock: &Inspection,
+    holders: Vec<Result<Option<Holder>, NodeError>>,
+) -> LockStatus {
+    let states = lock.nodes.iter().zip(holders).map(|(node, holder)| {
+        let state = holder.map(|holder| KeyState {
+            holder,
+            abstains: node.abstains,
+            ..KeyState::default()
+        });
+        (Arc::clone(&node.node), state)
+    });
+    Inspection::new(lock.key.clone(), quorum.majority(), states).status()
+}

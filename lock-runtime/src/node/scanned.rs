@@ -1,0 +1,32 @@
+//! Collects the answer to a [`Scan`].
+
+use std::collections::BTreeSet;
+
+use super::Scan;
+use super::redis::keys::{PermitKeys, locks_of, permit_of};
+
+/// The locks that a node has found so far.
+#[derive(Default)]
+pub(super) struct Scanned {
+    pub(super) locks: BTreeSet<String>,
+    with_permits: BTreeSet<String>,
+}
+
+impl Scanned {
+    /// Adds the locks to which this key belongs, if it is a permit, a record or a mark.
+    pub(super) fn add_locks_of(&mut self, scan: &Scan, key: &str) {
+        for lock in locks_of(key) {
+            scan.add(&mut self.locks, lock);
+            if permit_of(key).is_some() {
+                scan.add(&mut self.with_permits, lock);
+            }
+        }
+    }
+
+    /// The locks. For each lock with any permit other than 0, also the key of permit 1.
+    pub(super) fn into_keys(self) -> BTreeSet<String> {
+        let first = |lock: String| PermitKeys::of(lock.into()).key(1).to_string();
+        let permits = self.with_permits.into_iter().map(first);
+        self.locks.into_iter().chain(permits).collect()
+    }
+}
