@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select, select_all};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::release_watch::{AFTER_THE_NEXT, POLL, WATCHED_POLL, new_waiter};
+use super::release_watch::{POLL, WATCHED_POLL, new_waiter};
 use super::{Acquirer, long_wait, new_queue};
 use crate::error::LockError;
 use crate::local_queue::{Pool, QueuePermit, Until};
@@ -25,6 +25,9 @@ const MOST_RACES: usize = 32;
 
 /// The shortest time between two surveys of a waiting call, for each permit. Each renewal of a holder causes one.
 const SURVEY_PAUSE: Duration = Duration::from_micros(20);
+
+/// The head start of the process that has waited longest. It is short, because that process may have got a permit since.
+const AFTER_THE_NEXT: Duration = Duration::from_millis(1);
 
 type Held = (QueuePermit, Grant);
 

@@ -20,7 +20,7 @@ pub(super) const WATCHED_POLL: (Duration, Duration) =
 
 /// After a release, the process that has waited longest asks first, and the others after this time. A process that has
 /// just had the lock waits even longer.
-pub(super) const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
+const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
 
 /// How often in a row a lock that looks free is requested without a pause. The watched node may be free for another
 /// reason than a release, for example because it refuses writes.
