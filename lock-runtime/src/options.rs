@@ -195,7 +195,7 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
             _ => return None,
         };
         Some(format!(
-            "`permits` cannot be combined with {other}; take the permit in another function, under another key"
+            "`permits` cannot be combined with {other}; take the permit around this call, under another key"
         ))
     }
 

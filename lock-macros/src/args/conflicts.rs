@@ -129,7 +129,7 @@ fn permits_with(options: &Options, seen: &[Ident]) -> Option<Error> {
         _ => false,
     })?;
     let problem = format!(
-        "`{name}` needs a lock with one holder, and `permits` admits several: move `permits` to a second attribute with another key"
+        "`{name}` needs a lock with one holder, and `permits` admits several: move `permits` to a second attribute below this one, with another key"
     );
     Some(Error::new(name.span(), problem))
 }

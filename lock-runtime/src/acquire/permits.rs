@@ -23,8 +23,12 @@ use crate::util::time::{Backoff, between};
 /// How often other processes may take a free permit first, before the lock counts as busy.
 const MOST_RACES: usize = 32;
 
-/// The shortest time between two surveys of a waiting call, for each permit. Each renewal of a holder causes one.
-const SURVEY_PAUSE: Duration = Duration::from_micros(20);
+/// The pauses in milliseconds before further surveys, if a permit is taken on too few nodes. Its key may be about to go.
+const DOUBTS: [u64; 3] = [1, 4, 16];
+
+/// The shortest time between two surveys, for each permit. Each renewal of a holder causes one, in each process that waits. The
+/// first time is for the process that has waited longest.
+const SURVEY_PAUSE: (Duration, Duration) = (Duration::from_micros(20), Duration::from_micros(250));
 
 /// The head start of the process that has waited longest. It is short, because that process may have got a permit since.
 const AFTER_THE_NEXT: Duration = Duration::from_millis(1);
@@ -43,28 +47,48 @@ impl Acquirer {
         let (key, quorum) = (options.first_key(), &self.quorum);
         let caller = self.pools.enter(&key, permits, || new_queue(quorum));
         let first = async {
-            let now = quorum.runtime.now();
-            let joined = caller.0.queue.join(&key, options.needs(), until, now);
-            let first = match joined {
-                Ok(first) => first,
-                Err(place) => long_wait::turn(place?, options, until, now).await?.permit,
-            };
+            let mut number = None;
+            let first = self
+                .first_in(&caller.0, &mut number, options, until)
+                .await?;
             let search = Search {
                 acquirer: self,
                 options,
                 pool: &caller.0,
                 permits,
                 keys: PermitKeys::of(key.prefixed(&quorum.prefix)),
+                first: Some(first),
+                may_leave: true,
                 waiter: None,
                 is_next: true,
                 last: None,
             };
-            Box::pin(search.run(&first, until, metrics, attempts)).await
+            Box::pin(search.run(number, until, metrics, attempts)).await
         };
         match select(pin!(quorum.lifecycle.refuses(options.origin)), pin!(first)).await {
             Either::Right((held, _)) if quorum.lifecycle.admits(options.origin) => held,
             _ => Err(LockError::shutting_down(&key).into()),
         }
+    }
+
+    /// Waits until the caller is the first one in the queue.
+    async fn first_in(
+        &self,
+        pool: &Pool,
+        number: &mut Option<u64>,
+        options: &LockOptions,
+        until: Until,
+    ) -> Result<QueuePermit, NotAcquired> {
+        let now = self.quorum.runtime.now();
+        let place =
+            match pool
+                .queue
+                .join_as(number, &options.first_key(), options.needs(), until, now)
+            {
+                Ok(first) => return Ok(first),
+                Err(place) => place?,
+            };
+        Ok(long_wait::turn(place, options, until, now).await?.permit)
     }
 }
 
@@ -75,6 +99,10 @@ struct Search<'a> {
     pool: &'a Arc<Pool>,
     permits: u16,
     keys: PermitKeys,
+    /// `None`: it asks for one of many free permits, and has let the next caller do the same.
+    first: Option<QueuePermit>,
+    /// It has not lost a permit to another process yet.
+    may_leave: bool,
     /// Set when it has found all permits taken.
     waiter: Option<WaiterId>,
     /// No other process has waited longer.
@@ -86,7 +114,7 @@ struct Search<'a> {
 impl Search<'_> {
     async fn run(
         mut self,
-        first: &QueuePermit,
+        mut number: Option<u64>,
         until: Until,
         metrics: &CallMetrics,
         attempts: &mut u32,
@@ -107,6 +135,16 @@ impl Search<'_> {
             let error = match self.attempt().await {
                 Ok(held) => return Ok(held),
                 Err(error) => error,
+            };
+            let Some(first) = &self.first else {
+                if is_last && !error.is_busy() {
+                    return Err(error.into());
+                }
+                let first = self
+                    .acquirer
+                    .first_in(self.pool, &mut number, self.options, until);
+                (self.first, self.may_leave) = (Some(first.await?), false);
+                continue;
             };
             if let Some(held) = self.take_offer(metrics) {
                 return Ok(held);
@@ -141,22 +179,38 @@ impl Search<'_> {
             ..Wanted::new(&key, self.options.ttl)
         };
         self.last = None;
-        let (mut choice, mut races) = (self.pool.guess(), 0..MOST_RACES);
+        let others_wait = self
+            .first
+            .as_ref()
+            .and_then(QueuePermit::next_needs)
+            .is_some();
+        let mut choice = self.pool.guess(others_wait);
+        let (mut races, mut doubts) = (0..MOST_RACES, DOUBTS.into_iter());
         loop {
-            if let Some(index) = choice {
-                wanted.permit = Some(self.keys.key(index));
-                match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
-                    Ok(grant) => return Ok((self.pool.hold(index), grant)),
-                    Err(NotAcquired::Refused(error))
-                        if error.is_busy() && races.next().is_some() => {}
-                    Err(error) => return Err(error.into_error(&key)),
+            if let Some(permit) = choice {
+                self.first
+                    .take_if(|_| self.may_leave && self.pool.has_plenty());
+                wanted.permit = Some(self.keys.key(permit.index()));
+                let error = match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+                    Ok(grant) => return Ok((self.pool.hold(permit), grant)),
+                    Err(error) => error.into_error(&key),
+                };
+                self.pool.forget_survey();
+                if !error.is_busy() || self.first.is_none() || races.next().is_none() {
+                    return Err(error);
                 }
             }
             let found = self.survey(&wanted).await;
-            let found = found.inspect_err(|_| self.pool.forget_survey())?;
-            choice = self.pool.choose(&found.free);
+            let mut found = found.inspect_err(|_| self.pool.forget_survey())?;
+            choice = self.pool.choose(std::mem::take(&mut found.free));
             if choice.is_none() {
-                return Err(self.last.insert(found).busy.clone());
+                match doubts
+                    .next()
+                    .filter(|_| found.is_in_doubt && self.waiter.is_none())
+                {
+                    Some(millis) => sleep(Duration::from_millis(millis)).await,
+                    None => return Err(self.last.insert(found).busy.clone()),
+                }
             }
         }
     }
@@ -190,7 +244,12 @@ impl Search<'_> {
         };
         let first_end = self.last.as_ref().and_then(|last| last.first_end);
         let pause = first_end.map_or(poll, |end| poll.min(end + Duration::from_millis(1)));
-        let soonest = surveyed + SURVEY_PAUSE * self.permits.into();
+        let each = if self.is_next {
+            SURVEY_PAUSE.0
+        } else {
+            SURVEY_PAUSE.1
+        };
+        let soonest = surveyed + each * self.permits.into();
         let again = (Instant::now() + pause).max(soonest);
         let time = pin!(sleep_until(deadline.map_or(again, |end| again.min(end))));
         let reported = pin!(async {

@@ -180,6 +180,18 @@ impl LocalQueue {
         until: Until,
         now: Instant,
     ) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
+        self.join_as(&mut None, key, needs, until, now)
+    }
+
+    /// The same for a caller that may come back. With its number, it is before all callers that came later.
+    pub(crate) fn join_as(
+        self: &Arc<Self>,
+        number: &mut Option<u64>,
+        key: &LockKey,
+        needs: Needs,
+        until: Until,
+        now: Instant,
+    ) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
         let mut keys = self.keys();
         if keys.closed_for.contains(&needs.origin) {
             return Err(Err(LockError::shutting_down(key)));
@@ -189,7 +201,7 @@ impl LocalQueue {
             return Err(Err(error));
         }
         keys.last += 1;
-        let number = keys.last;
+        let number = *number.get_or_insert(keys.last);
         let Some(queue) = keys.queues.get_mut(key) else {
             let queue = KeyQueue {
                 remembers: needs.remembers(),

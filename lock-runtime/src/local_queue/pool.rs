@@ -1,9 +1,10 @@
 //! The callers of one process that want one of the `permits` of a lock.
 //!
-//! They queue as other callers do, but the first one leaves the queue as soon as it has a permit of the lock. A holder then has a
+//! They queue as other callers do, but the first one leaves the queue when it has a permit, or asks for one of many free ones. A holder then has a
 //! [`Slot`]. When its function ends, it offers its lock to the first caller, under the rules of a [handover](super::handover).
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,9 @@ use crate::key::LockKey;
 use crate::quorum::{Grant, Origin};
 use crate::util::mutex::Locked;
 use crate::util::time::random;
+
+/// See [`Pool::has_plenty`].
+const PLENTY: usize = 8;
 
 /// The pools of a manager, by key and number of permits. A pool exists while it has a caller or a holder.
 #[derive(Debug, Default)]
@@ -41,13 +45,16 @@ struct State {
     offers: VecDeque<(Grant, QueuePermit)>,
     /// The nodes had at most one free permit, so a guess would fail.
     is_crowded: bool,
+    /// The permits that were free in the last survey, and that no caller has chosen since.
+    vacant: Vec<u16>,
 }
 
-/// A permit that this process holds.
+/// A permit that this process holds or asks for.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) pool: Arc<Pool>,
     pub(super) index: u16,
+    pub(super) is_held: bool,
 }
 
 /// Counts a caller until it is dropped.
@@ -83,30 +90,66 @@ impl Pools {
 }
 
 impl Pool {
-    /// A permit that is probably free.
-    pub(crate) fn guess(&self) -> Option<u16> {
-        let state = self.state.locked();
-        state.choose(0..self.permits).filter(|_| !state.is_crowded)
-    }
-
-    /// One of the permits that the nodes report as free.
-    pub(crate) fn choose(&self, free: &[u16]) -> Option<u16> {
+    /// Reserves a permit that is probably free. `None`: a survey is better, for example because it serves further callers too.
+    pub(crate) fn guess(self: &Arc<Self>, others_wait: bool) -> Option<QueuePermit> {
         let mut state = self.state.locked();
-        state.is_crowded = free.len() <= 1;
-        state.choose(free.iter().copied())
+        if state.vacant.is_empty() {
+            // The first request is a guess, because only that can give new nodes their vote.
+            if state.is_crowded || others_wait && !state.held.is_empty() {
+                return None;
+            }
+            let index = state.choose(0..self.permits)?;
+            state.vacant.push(index);
+        }
+        self.reserve(&mut state)
     }
 
-    /// The nodes did not answer. The next attempt begins with a guess, because only that can give new nodes their vote.
+    /// Reserves one of the permits that the nodes report as free.
+    pub(crate) fn choose(self: &Arc<Self>, mut free: Vec<u16>) -> Option<QueuePermit> {
+        let mut state = self.state.locked();
+        free.retain(|index| !state.held.contains(index));
+        state.is_crowded = free.len() <= 1;
+        state.vacant = free;
+        self.reserve(&mut state)
+    }
+
+    fn reserve(self: &Arc<Self>, state: &mut State) -> Option<QueuePermit> {
+        let index = state.vacant.swap_remove(below(state.vacant.len())?);
+        state.held.insert(index);
+        let pool = Arc::clone(self);
+        Some(QueuePermit::of_slot(
+            &self.key,
+            Slot {
+                pool,
+                index,
+                is_held: false,
+            },
+        ))
+    }
+
+    /// Whether so many permits are free that the order in which callers ask does not matter.
+    pub(crate) fn has_plenty(&self) -> bool {
+        self.state.locked().vacant.len() >= PLENTY
+    }
+
+    /// The last survey was wrong, or has failed.
     pub(crate) fn forget_survey(&self) {
-        self.state.locked().is_crowded = false;
+        let mut state = self.state.locked();
+        state.is_crowded = false;
+        state.vacant.clear();
     }
 
     /// The nodes have granted this permit.
-    pub(crate) fn hold(self: &Arc<Self>, index: u16) -> QueuePermit {
-        self.state.locked().held.insert(index);
+    pub(crate) fn hold(&self, mut permit: QueuePermit) -> QueuePermit {
+        if let Some(slot) = &mut permit.slot {
+            slot.is_held = true;
+        }
+        self.forget_error();
+        permit
+    }
+
+    fn forget_error(&self) {
         self.queue.forget_error(&self.key);
-        let pool = Arc::clone(self);
-        QueuePermit::of_slot(&self.key, Slot { pool, index })
     }
 
     /// Keeps the lock for a caller. If there is none, both come back.
@@ -117,7 +160,7 @@ impl Pool {
         }
         state.offers.push_back((grant, permit));
         drop(state);
-        self.queue.forget_error(&self.key);
+        self.forget_error();
         self.offered.notify_one();
         None
     }
@@ -129,7 +172,7 @@ impl Pool {
             if !(handover::may_go_on(&grant, now) && handover::fits(&grant, &needs, now)) {
                 drop(handover::release(permit, grant));
             } else if let Some(grant) = handover::take_over(grant, needs) {
-                self.queue.forget_error(&self.key);
+                self.forget_error();
                 return Some((permit, grant));
             }
         }
@@ -150,18 +193,25 @@ impl Pool {
         let mut first = joined.ok()?;
         // It keeps the pool, but no permit of the lock.
         let (pool, index) = (Arc::clone(self), self.permits);
-        first.slot = Some(Box::new(Slot { pool, index }));
+        first.slot = Some(Box::new(Slot {
+            pool,
+            index,
+            is_held: false,
+        }));
         Some(first)
     }
 }
 
 impl State {
-    /// At random, so that processes rarely choose the same one.
-    fn choose(&self, permits: impl Iterator<Item = u16> + Clone) -> Option<u16> {
+    fn choose(&self, permits: Range<u16>) -> Option<u16> {
         let mut others = permits.filter(|index| !self.held.contains(index));
-        let position = (random().unwrap_or(0) as usize).checked_rem(others.clone().count())?;
-        others.nth(position)
+        others.nth(below(others.clone().count())?)
     }
+}
+
+/// A random number, so that processes rarely choose the same permit.
+fn below(count: usize) -> Option<usize> {
+    (random().unwrap_or(0) as usize).checked_rem(count)
 }
 
 impl Drop for Pool {
@@ -180,8 +230,10 @@ impl Drop for Pool {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.pool.state.locked().held.remove(&self.index);
-        self.pool.queue.forget_error(&self.pool.key);
-        self.pool.released.notify_one();
+        if self.is_held {
+            self.pool.forget_error();
+            self.pool.released.notify_one();
+        }
     }
 }
 

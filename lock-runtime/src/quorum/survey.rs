@@ -20,6 +20,8 @@ const COMMAND: usize = 64;
 pub(crate) struct Vacancies {
     /// The permits that a majority would grant.
     pub(crate) free: Vec<u16>,
+    /// A permit is neither free nor taken on a majority, because nodes are down.
+    pub(crate) is_in_doubt: bool,
     /// When the first taken permit ends, unless it is renewed.
     pub(crate) first_end: Option<Duration>,
     pub(crate) watches: Vec<Watch>,
@@ -79,6 +81,7 @@ impl Quorum {
         }
         Ok(Vacancies {
             free: free.collect(),
+            is_in_doubt: surveys.len() - most_free < self.majority(),
             first_end,
             busy,
             watches: surveys

@@ -1,7 +1,7 @@
 //! Several managers share the permits on real servers.
 
 use super::*;
-use lock_tests::{Cluster, DEADLINE, Fleet, eventually};
+use lock_tests::{Cluster, DEADLINE, Fleet, Mode, eventually};
 
 /// With five nodes, a count on each node would admit 16.
 #[tokio::test]
@@ -110,4 +110,44 @@ mod heavy {
         drop(held);
         fleet.assert_no_keys("*exports*").await;
     }
+}
+
+#[tokio::test]
+async fn callers_ask_at_the_same_time_if_many_permits_are_free() {
+    let fleet = Fleet::start(1).behind_proxies();
+    let locks = fleet.patient_manager().await;
+    let _known_to_be_free = take(&locks, 100, 5).await;
+    fleet.proxies()[0].set(Mode::HoldAnswers);
+    let answer = async {
+        let have_asked = || fleet.servers()[0].keys("*exports*").len() >= 50;
+        eventually(DEADLINE, "the calls ask before any answer", have_asked).await;
+        fleet.proxies()[0].set(Mode::Pass);
+    };
+    assert_eq!(tokio::join!(take(&locks, 100, 95), answer).0.len(), 95);
+}
+
+/// The other manager takes permits that this one has seen free.
+#[tokio::test]
+async fn a_caller_whose_permit_was_taken_meanwhile_gets_another() {
+    let fleet = Fleet::start(3);
+    let (locks, other) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let mut held = take(&locks, 100, 5).await;
+    held.extend(take(&other, 100, 50).await);
+    held.extend(take(&locks, 100, 45).await);
+    assert_eq!(indices(&held).len(), 100);
+}
+
+/// A lost vote or a late release leaves such a key for a moment.
+#[tokio::test]
+async fn a_key_on_a_minority_is_asked_for_again_while_a_node_is_down() {
+    let fleet = Fleet::start(3);
+    fleet.bootstrap().await;
+    let locks = fleet.patient_manager().await;
+    let _first = take(&locks, 1, 1).await;
+    let server = &fleet.servers()[1];
+    fleet.servers()[0].kill();
+    server.command::<()>(&["SET", "{exports}:lock-permit:1", "late"]);
+    server.reset_command_stats();
+    assert!(one_of(&locks, 2).acquire().await.unwrap_err().is_busy());
+    assert!(server.command_stats()["pttl"] >= 2 * 4);
 }
