@@ -1,6 +1,6 @@
 //! The callers of one process that want one of the `permits` of a lock.
 //!
-//! They queue as other callers do, but the first one leaves the queue when it has a permit, or asks for one of many free ones. A holder then has a
+//! They queue as other callers do. But the first one leaves the queue when it has a permit, or asks for one of many free ones. A holder then has a
 //! [`Slot`]. When its function ends, it offers its lock to the first caller, under the rules of a [handover](super::handover).
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
