@@ -55,6 +55,8 @@ pub(crate) struct Options {
     pub(crate) lease: Option<Ident>,
     pub(crate) fenced: Option<Expr>,
     pub(crate) permits: Option<Expr>,
+    /// The position of `release = background`.
+    pub(crate) background: Option<Span>,
     pub(crate) manager: Option<Expr>,
     pub(crate) name: Option<LitStr>,
     pub(crate) krate: Option<Path>,
@@ -234,6 +236,9 @@ const ARGUMENTS: &[Argument] = &[
     }),
     argument("on_cancel", "finish", |draft, value| {
         set(&mut draft.options.on_cancel, values::on_cancel(&value))
+    }),
+    argument("release", "background", |draft, value| {
+        values::release(&value).map(|background| draft.options.background = background)
     }),
     argument("extend", "false", |draft, value| {
         set(&mut draft.options.extend, values::flag("extend", value))

@@ -409,6 +409,9 @@ fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
     if let Some(fenced) = &options.fenced {
         set("fenced", fenced.span(), fenced.to_token_stream());
     }
+    if let Some(position) = options.background {
+        set("release_in_background", position, TokenStream::new());
+    }
     if let Some(permits) = &options.permits {
         set("permits", permits.span(), permits.to_token_stream());
     }

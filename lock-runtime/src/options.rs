@@ -35,6 +35,8 @@ pub(crate) struct LockOptions {
     /// The function runs in a transaction, and its result is only in the database.
     pub(crate) has_transaction: bool,
     pub(crate) fenced: bool,
+    /// The function returns when its release is queued.
+    pub(crate) releases_in_background: bool,
     /// How many functions may run at a time. Zero: the number was out of range.
     pub(crate) permits: Option<u16>,
     /// An argument of the function has put a brace into the key.
@@ -110,6 +112,7 @@ impl LockOptions {
             finishes: false,
             has_transaction: false,
             fenced: false,
+            releases_in_background: false,
             permits: None,
             has_braces_from_data: false,
             schedule: None,
@@ -226,6 +229,10 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
                 key,
                 reason: reason.into(),
             });
+        }
+        if self.releases_in_background && (self.remember.is_some() || self.is_job()) {
+            let reason = "a job or a result is stored by the release, so it has to be confirmed; remove `release = background`".into();
+            return Err(LockError::InvalidCall { key, reason });
         }
         if self.finishes {
             self.callers_runtime()?;

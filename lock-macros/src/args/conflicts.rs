@@ -22,6 +22,7 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
         needs(seen, "catch_up", "cron", "\"0 3 * * *\""),
         remember_with(seen),
         permits_with(options, seen),
+        background_with_record(options, seen),
         needs(seen, "request", "remember", "\"24h\""),
         needs(seen, "on_replay", "remember", "\"24h\""),
         needs(seen, "database", "transaction", "tx"),
@@ -132,6 +133,20 @@ fn permits_with(options: &Options, seen: &[Ident]) -> Option<Error> {
         "`{name}` needs a lock with one holder, and `permits` admits several: move `permits` to a second attribute below this one, with another key"
     );
     Some(Error::new(name.span(), problem))
+}
+
+fn background_with_record(options: &Options, seen: &[Ident]) -> Option<Error> {
+    let position = options.background?;
+    let stores = |name: &&Ident| {
+        ["remember", "cron", "every", "tick"]
+            .iter()
+            .any(|word| *name == word)
+    };
+    let name = seen.iter().find(stores)?;
+    let problem = format!(
+        "`{name}` stores the outcome with the release, so the function has to wait for it: remove `release = background`"
+    );
+    Some(Error::new(position, problem))
 }
 
 fn needs(seen: &[Ident], argument: &str, needed: &str, example: &str) -> Option<Error> {

@@ -317,13 +317,19 @@ fn every_example_is_valid() {
 }
 
 #[test]
-fn wrong_permits_have_one_message() {
+fn wrong_permits_and_releases_have_one_message() {
     for (arguments, expected) in [
         ("permits = 0", "from 1 to 1024"),
         ("permits = 1025", "from 1 to 1024"),
         ("permits = -1", "from 1 to 1024"),
         ("permits = 2.5", "from 1 to 1024"),
         ("permits = \"3\"", "from 1 to 1024"),
+        ("release = later", "must be `confirmed`"),
+        ("release = \"background\"", "release = background"),
+        (
+            "release = background, every = \"1h\"",
+            "remove `release = background`",
+        ),
         ("limit = 3", "write `permits = 3`"),
         ("permits = 3, every = \"1h\"", "one holder"),
         ("permits = 3, fenced = true, lease = l", "one holder"),

@@ -216,6 +216,19 @@ pub(super) fn on_lost(value: &Expr) -> Result<OnLost> {
     }
 }
 
+/// Returns the position of `background`.
+pub(super) fn release(value: &Expr) -> Result<Option<Span>> {
+    check_quotes("release", value, &["confirmed", "background"])?;
+    match value {
+        value if is_word(value, "confirmed") => Ok(None),
+        value if is_word(value, "background") => Ok(Some(value.span())),
+        value => Err(Error::new_spanned(
+            value,
+            "`release` must be `confirmed`, which waits for the servers, or `background`",
+        )),
+    }
+}
+
 pub(super) fn on_cancel(value: &Expr) -> Result<OnCancel> {
     check_quotes("on_cancel", value, &["stop", "finish"])?;
     match value {

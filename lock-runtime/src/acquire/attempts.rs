@@ -48,7 +48,7 @@ impl<'a> Attempts<'a> {
     }
 
     pub(super) async fn run(
-        &mut self,
+        mut self,
         mut permits: PerKey<QueuePermit>,
     ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
         let quorum = &self.acquirer.quorum;

@@ -129,8 +129,8 @@ impl Acquirer {
             }
             turns.into_iter().map(|turn| turn.permit).collect()
         };
-        let mut acquiring = Attempts::new(self, options, until, attempts);
-        acquiring.run(permits).await
+        // Boxed, because most calls that wait are in the queue, and do not need this state.
+        Box::pin(Attempts::new(self, options, until, attempts).run(permits)).await
     }
 
     /// Waits in the queue of each key, in the same order as all other callers.

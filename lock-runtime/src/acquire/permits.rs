@@ -200,10 +200,16 @@ impl Search<'_> {
                     return Err(error);
                 }
             }
+            let earlier = quorum.background.on_its_way(&key);
             let found = self.survey(&wanted).await;
             let mut found = found.inspect_err(|_| self.pool.forget_survey())?;
             choice = self.pool.choose(std::mem::take(&mut found.free));
-            if choice.is_none() {
+            if choice.is_some() {
+                continue;
+            }
+            if let Some(release) = earlier.filter(|_| races.next().is_some()) {
+                release.ended().await;
+            } else {
                 match doubts
                     .next()
                     .filter(|_| found.is_in_doubt && self.waiter.is_none())

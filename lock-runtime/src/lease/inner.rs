@@ -313,6 +313,7 @@ impl LeaseInner {
             if let Some(schedule) = success {
                 grant.succeed(schedule);
             }
+            grant.releases_in_background = self.options.releases_in_background;
             grant.released_by = is_held.then(|| self.metrics.clone());
             match permit {
                 Some(permit) if may_go_on => handover::pass_on(permit, grant),

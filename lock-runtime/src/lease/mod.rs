@@ -143,7 +143,7 @@ impl Lease {
     ///
     /// [`ReleaseError`] contains the reason if a majority did not confirm.
     pub async fn release(self) -> Result<(), ReleaseError> {
-        self.release_and_confirm().await
+        self.release_and_confirm(false).await
     }
 
     /// Releases the lock after a function. A failure is logged and counted, because it must not replace the result of
@@ -153,7 +153,7 @@ impl Lease {
             && !self.0.has_succeeded()
         {
             drop(self.0.release());
-        } else if let Err(error) = self.release_and_confirm().await {
+        } else if let Err(error) = self.release_and_confirm(true).await {
             let (name, error) = (self.0.options.name, Redacted(&error));
             if self.0.has_succeeded() {
                 tracing::warn!(name, %error, "the last run is not known to enough lock nodes, so the job may run again too early");
@@ -163,10 +163,13 @@ impl Lease {
         }
     }
 
-    async fn release_and_confirm(&self) -> Result<(), ReleaseError> {
+    async fn release_and_confirm(&self, may_return_early: bool) -> Result<(), ReleaseError> {
         let is_expired = self.0.left() == Err(End::Lost(Loss::Expired));
         let mut result = Ok(());
         for release in self.0.release() {
+            if may_return_early && release.is_in_background {
+                continue;
+            }
             if let Err(Unconfirmed { was_lost, votes }) = release.confirmed().await {
                 let key = release.key().clone();
                 result = Err(match (was_lost, is_expired) {

@@ -169,6 +169,16 @@ impl<R> LockRequest<R> {
         self
     }
 
+    /// [`run`](Self::run) returns when its release is queued, which saves one of two round trips.
+    ///
+    /// Another process can find the lock busy for a moment after that, but this manager does not. Call
+    /// [`shutdown`](crate::LockManager::shutdown) before the process exits, or the lock can stay for its TTL. With `remember` or a
+    /// schedule, this gives [`LockError::InvalidCall`].
+    pub fn release_in_background(mut self) -> Self {
+        self.options.releases_in_background = true;
+        self
+    }
+
     /// Lets so many callers hold the lock at a time, from 1 to 1,024. [`Lease::permit`] says which permit a caller has.
     ///
     /// A request without this takes only permit 0, and does not exclude the others. Another number, several keys,

@@ -19,6 +19,7 @@ use crate::telemetry::CallMetrics;
 
 /// See the [module](self).
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Grant {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) key: LockKey,
@@ -34,6 +35,8 @@ pub(crate) struct Grant {
     pub(super) was_granted: bool,
     /// The function that releases it, if it was not lost before.
     pub(crate) released_by: Option<CallMetrics>,
+    /// Its function does not wait for the release.
+    pub(crate) releases_in_background: bool,
     /// How often it was handed over in this process.
     pub(crate) handovers: u32,
     pub(crate) found: Found,
@@ -64,6 +67,7 @@ impl Grant {
             keep_until: None,
             was_granted: false,
             released_by: None,
+            releases_in_background: false,
             handovers: 0,
             found: Found::Nothing,
             keeps_lock: wanted.held_as.is_some(),
@@ -116,7 +120,7 @@ impl Grant {
         let lifecycle = &self.quorum.lifecycle;
         lifecycle.releases.enter();
         lifecycle.grants.leave();
-        Release::start(Releasing {
+        let mut release = Release::start(Releasing {
             quorum: Arc::clone(&self.quorum),
             key: self.key.clone(),
             owner: Arc::clone(&self.owner),
@@ -125,7 +129,11 @@ impl Grant {
             was_granted: self.was_granted,
             released_by: self.released_by.take(),
             success: self.success.take(),
-        })
+        });
+        if self.releases_in_background {
+            self.quorum.background.add(&mut release);
+        }
+        release
     }
 }
 

@@ -59,6 +59,7 @@ pub(crate) use survey::Vacancies;
 pub(crate) use verdict::NotAcquired;
 
 use capacity::{Capacity, Pacing};
+use release::background::Background;
 use release::other_processes::OtherProcesses;
 use release::{Backlogs, Retries};
 use replies::Reply;
@@ -85,6 +86,7 @@ pub(crate) struct Quorum {
     pacing: Pacing,
     pub(crate) capacity: Capacity,
     backlogs: Backlogs,
+    pub(crate) background: Background,
     retries: Retries,
     tokens: Tokens,
     pub(crate) reserved_memory: ReservedMemory,
@@ -156,6 +158,7 @@ impl Quorum {
     ) -> Self {
         Self {
             backlogs: Backlogs::new(nodes.len(), window(node_timeout)),
+            background: Background::default(),
             retries: Retries::new(nodes.len()),
             nodes,
             node_timeout,
@@ -195,11 +198,22 @@ impl Quorum {
         if !self.wait_for_startup(wanted.origin).await {
             return Err(LockError::shutting_down(&wanted.key).into());
         }
-        if let Some(Lookup::Result(_)) = wanted.lookup {
-            return Box::pin(self.recall(wanted, strategy)).await;
+        let mut earlier = self.background.on_its_way(&wanted.key);
+        loop {
+            let release = {
+                let acquired = if let Some(Lookup::Result(_)) = wanted.lookup {
+                    Box::pin(self.recall(wanted, strategy)).await
+                } else {
+                    let _place = self.begin_attempt(wanted).await?;
+                    self.ask(wanted, strategy).await
+                };
+                match (acquired, earlier.take()) {
+                    (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
+                    (acquired, _) => return acquired,
+                }
+            };
+            release.ended().await;
         }
-        let _place = self.begin_attempt(wanted).await?;
-        self.ask(wanted, strategy).await
     }
 
     async fn begin_attempt(&self, wanted: &Wanted) -> Result<SemaphorePermit<'_>, LockError> {

@@ -138,6 +138,12 @@ impl<C: Collector> Inbox<C> {
         self.wait(false).await;
     }
 
+    /// Whether the result is clear.
+    pub(super) fn is_clear(&self) -> bool {
+        let state = self.state();
+        state.pending == 0 || self.collector.is_enough(&state.replies)
+    }
+
     /// Waits for all answers.
     pub(super) async fn all(&self) {
         self.wait(true).await;

@@ -4,6 +4,7 @@
 //! answers. In a burst, releases wait in a [`backlog`]. If a node does not confirm a release, [`retries`] sends it
 //! again. Both run on the thread of the manager, and keep the thread alive even if the manager is dropped.
 
+pub(super) mod background;
 mod backlog;
 pub(super) mod other_processes;
 mod retries;
@@ -29,7 +30,11 @@ pub(super) use retries::Retries;
 
 /// A release on its way. Dropping this does not stop it.
 #[derive(Debug)]
-pub(crate) struct Release(Arc<Inbox<Started>>);
+pub(crate) struct Release {
+    inbox: Arc<Inbox<Started>>,
+    /// Its function need not wait for it.
+    pub(crate) is_in_background: bool,
+}
 
 #[derive(Debug)]
 struct Started {
@@ -83,11 +88,14 @@ impl Release {
         if !was_sent {
             Started::all_answered(&inbox);
         }
-        Self(inbox)
+        Self {
+            inbox,
+            is_in_background: false,
+        }
     }
 
     pub(crate) fn key(&self) -> &LockKey {
-        &self.0.collector.releasing.key
+        &self.inbox.collector.releasing.key
     }
 
     /// Waits until a majority has confirmed the release.
@@ -96,14 +104,14 @@ impl Release {
     ///
     /// No majority can confirm it now.
     pub(crate) async fn confirmed(&self) -> Result<(), Unconfirmed> {
-        self.0.enough().await;
-        self.0.read(|replies| {
+        self.inbox.enough().await;
+        self.inbox.read(|replies| {
             if is_confirmed(replies) {
                 return Ok(());
             }
             Err(Unconfirmed {
                 was_lost: was_lost(replies),
-                votes: self.0.collector.releasing.votes(replies),
+                votes: self.inbox.collector.releasing.votes(replies),
             })
         })
     }
