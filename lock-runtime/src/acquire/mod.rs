@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicU8;
 use std::time::Duration;
 
 use crate::error::LockError;
-use crate::key::PerKey;
+use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
 use crate::local_queue::{LocalQueue, Pools, QueuePermit, Turn, Until, handover};
 use crate::options::LockOptions;
@@ -56,46 +56,53 @@ impl Acquirer {
     }
 
     /// Acquires all locks, or none. `attempts`: counts how often the nodes were asked.
-    pub(crate) async fn acquire(
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an `async fn` would keep the options twice"
+    )]
+    pub(crate) fn acquire(
         &self,
         options: LockOptions,
         metrics: &CallMetrics,
         attempts: &mut u32,
-    ) -> Result<Lease, NotAcquired> {
-        let _admitted = self.quorum.admit(&options.keys)?;
-        let started = self.quorum.runtime.now();
-        let until = match options.wait {
-            Some(wait) if wait.is_zero() || self.is_unavailable => Until::FirstAttempt,
-            None if self.is_unavailable => Until::FirstAttempt,
-            // A deadline that the clock cannot express is none.
-            Some(wait) => started
-                .checked_add(wait)
-                .map_or(Until::Forever, Until::Deadline),
-            None => Until::Forever,
-        };
-        let acquired = {
-            let work = pin!(self.acquire_until(&options, until, metrics, attempts));
-            let runtime = &self.quorum.runtime;
-            long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
-        };
-        let acquired = acquired.unwrap_or_else(|| {
-            let reason = "the thread or runtime of the lock manager has stopped, or has no timer";
-            Err(LockError::no_quorum(&options.first_key(), reason, Vec::new()).into())
-        });
-        let grants = acquired.map_err(|error| {
-            let elapsed = self.quorum.runtime.now().saturating_duration_since(started);
-            match error {
-                done @ NotAcquired::Done(_) => done,
-                NotAcquired::Refused(error) => self.explain(error, elapsed).into(),
+    ) -> impl Future<Output = Result<Lease, NotAcquired>> {
+        async move {
+            let _admitted = self.quorum.admit(&options.keys)?;
+            let started = self.quorum.runtime.now();
+            let until = match options.wait {
+                Some(wait) if wait.is_zero() || self.is_unavailable => Until::FirstAttempt,
+                None if self.is_unavailable => Until::FirstAttempt,
+                // A deadline that the clock cannot express is none.
+                Some(wait) => started
+                    .checked_add(wait)
+                    .map_or(Until::Forever, Until::Deadline),
+                None => Until::Forever,
+            };
+            let acquired = {
+                let work = pin!(self.acquire_until(&options, until, metrics, attempts));
+                let runtime = &self.quorum.runtime;
+                long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
+            };
+            let acquired = acquired.unwrap_or_else(|| {
+                let reason =
+                    "the thread or runtime of the lock manager has stopped, or has no timer";
+                Err(LockError::no_quorum(&options.first_key(), reason, Vec::new()).into())
+            });
+            let grants = acquired.map_err(|error| {
+                let elapsed = self.quorum.runtime.now().saturating_duration_since(started);
+                match error {
+                    done @ NotAcquired::Done(_) => done,
+                    NotAcquired::Refused(error) => self.explain(error, elapsed).into(),
+                }
+            })?;
+            self.quorum.counters.acquired.add();
+            let metrics = metrics.clone();
+            let lease = Lease::new(&self.quorum, &self.renewers, options, metrics, grants);
+            // If the runtime is ending, no task can renew the lock.
+            match lease.inner().left() {
+                Ok(_) => Ok(lease),
+                Err(end) => Err(lease.unused_error(end).into()),
             }
-        })?;
-        self.quorum.counters.acquired.add();
-        let metrics = metrics.clone();
-        let lease = Lease::new(&self.quorum, &self.renewers, options, metrics, grants);
-        // If the runtime is ending, no task can renew the lock.
-        match lease.inner().left() {
-            Ok(_) => Ok(lease),
-            Err(end) => Err(lease.unused_error(end).into()),
         }
     }
 
@@ -111,9 +118,11 @@ impl Acquirer {
             return Ok([held.await?].into());
         }
         let permits = {
-            let mut turns = match options.remember {
-                Some(_) => Box::pin(self.turns_unless_stored(options, until)).await?,
-                None => self.wait_for_turns(options, until).await?,
+            let mut turns: PerKey<Turn> = match (&options.remember, &*options.keys) {
+                (Some(_), _) => Box::pin(self.turns_unless_stored(options, until)).await?,
+                // Most calls have one key, and their future needs no room for earlier turns.
+                (None, [key]) => [self.wait_for_turn(key, options, until, &[]).await?].into(),
+                (None, _) => Box::pin(self.wait_for_turns(options, until)).await?,
             };
             if let [turn] = &mut *turns
                 && let Some(grant) = turn.grant.take()
@@ -141,27 +150,39 @@ impl Acquirer {
     ) -> Result<PerKey<Turn>, NotAcquired> {
         let mut turns: PerKey<Turn> = PerKey::with_capacity(options.keys.len());
         for key in &options.keys {
-            let now = self.quorum.runtime.now();
-            turns.push(match self.queue.join(key, options.needs(), until, now) {
-                Ok(permit) => Turn {
-                    grant: None,
-                    permit,
-                },
-                Err(place) => {
-                    let place = place?;
-                    let record_wait = |later| {
-                        for turn in &turns {
-                            turn.permit.record_wait(later, now);
-                        }
-                    };
-                    record_wait(Some(key));
-                    let turn = long_wait::turn(place, options, until, now).await?;
-                    record_wait(None);
-                    turn
-                }
-            });
+            let turn = self.wait_for_turn(key, options, until, &turns).await?;
+            turns.push(turn);
         }
         Ok(turns)
+    }
+
+    /// `earlier`: the turns that the caller has for its other keys.
+    async fn wait_for_turn(
+        &self,
+        key: &LockKey,
+        options: &LockOptions,
+        until: Until,
+        earlier: &[Turn],
+    ) -> Result<Turn, NotAcquired> {
+        let now = self.quorum.runtime.now();
+        let place = match self.queue.join(key, options.needs(), until, now) {
+            Ok(permit) => {
+                return Ok(Turn {
+                    grant: None,
+                    permit,
+                });
+            }
+            Err(place) => place?,
+        };
+        let record_wait = |later| {
+            for turn in earlier {
+                turn.permit.record_wait(later, now);
+            }
+        };
+        record_wait(Some(key));
+        let turn = long_wait::turn(place, options, until, now).await?;
+        record_wait(None);
+        Ok(turn)
     }
 
     /// The same for `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.

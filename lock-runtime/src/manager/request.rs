@@ -202,12 +202,16 @@ impl<R> LockRequest<R> {
         attempts: &mut u32,
     ) -> Result<Lease, NotAcquired> {
         let name = self.options.name;
-        let lease = match self.find_manager() {
-            Ok(manager) => acquire(&manager, &self.options, how, attempts).await,
-            Err(error) => {
-                telemetry::count_refused(name);
-                Err(error.into())
-            }
+        // What a `match` reads stays in the future until its end, so no `.await` is inside of one.
+        let lease = 'call: {
+            let manager = match self.find_manager() {
+                Ok(manager) => manager,
+                Err(error) => {
+                    telemetry::count_refused(name);
+                    break 'call Err(error.into());
+                }
+            };
+            acquire(&manager, &self.options, how, attempts).await
         };
         log(name, &lease, *attempts);
         lease
@@ -234,10 +238,16 @@ async fn acquire(
     } else if options.is_job() {
         metrics.job(options.schedule.and_then(Schedule::period));
     }
-    let lease = match (how, check(manager, options.clone())) {
-        (Some(acquire), checked) => acquire(manager, checked, &metrics, attempts).await,
-        (None, Ok(options)) => manager.acquirer.acquire(options, &metrics, attempts).await,
-        (None, Err(error)) => Err(error.into()),
+    let lease = 'call: {
+        if let Some(acquire) = how {
+            break 'call acquire(manager, check(manager, options.clone()), &metrics, attempts)
+                .await;
+        }
+        let options = match check(manager, options.clone()) {
+            Ok(options) => options,
+            Err(error) => break 'call Err(error.into()),
+        };
+        manager.acquirer.acquire(options, &metrics, attempts).await
     };
     call.ended(NotAcquired::outcome(&lease));
     lease

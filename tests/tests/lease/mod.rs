@@ -1,5 +1,6 @@
 //! A held lock: how long it lasts, how it is renewed, and how it is lost.
 
+mod background;
 mod clocks;
 mod drop_order;
 mod hold_at_least;

@@ -1,7 +1,7 @@
 //! What a call costs, in allocations, commands and round trips. The times are in the benchmarks.
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
-use lock_tests::allocator::allocations;
+use lock_tests::allocator::{allocations, live_bytes};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn calls(server: &RedisServer, command: &str) -> u64 {
 
 /// In the thread of the caller. The first calls also create buffers, so this takes the median.
 #[tokio::test]
-async fn a_call_on_five_nodes_allocates_twelve_times() {
+async fn a_call_on_five_nodes_allocates_thirteen_times() {
     let fleet = Fleet::start(5);
     let locks = fleet.patient_manager().await;
     let mut counts = Vec::new();
@@ -28,7 +28,7 @@ async fn a_call_on_five_nodes_allocates_twelve_times() {
         counts.push(allocations() - before);
     }
     counts.sort_unstable();
-    assert_eq!(counts[25], 12, "{counts:?}");
+    assert_eq!(counts[25], 13, "{counts:?}");
 }
 
 #[tokio::test]
@@ -141,4 +141,25 @@ async fn a_job_that_skips_sends_no_release() {
 #[tokio::test]
 async fn a_late_node_that_grants_the_lock_gets_a_release() {
     assert_eq!(scripts_of_a_late_node(false).await, 2);
+}
+
+/// With the future of the call itself, and its entry in the queue.
+#[tokio::test]
+async fn a_waiting_call_takes_less_than_2000_bytes() {
+    #[distributed_lock(key = "k", ttl = "60s", wait = "1m", manager = locks)]
+    async fn wait(locks: &LockManager) -> Result<(), LockError> {
+        Ok(())
+    }
+    let locks = LockManager::in_memory();
+    let _held = locks.lock("k").ttl(TTL).acquire().await.expect("free");
+    let mut calls = Vec::with_capacity(1000);
+    let before = live_bytes();
+    for _ in 0..1000 {
+        let mut call = Box::pin(tokio::task::unconstrained(wait(&locks)));
+        assert!(futures_util::poll!(&mut call).is_pending());
+        calls.push(call);
+    }
+    let each = (live_bytes() - before) / calls.len();
+    println!("{each} bytes for each call");
+    assert!(each < 2000, "{each}");
 }

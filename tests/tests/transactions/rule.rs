@@ -357,3 +357,17 @@ async fn permits_work_around_and_inside_a_transaction() {
     let refused = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await;
     assert!(matches!(refused, Err(LockError::InvalidCall { .. })));
 }
+
+#[tokio::test]
+async fn a_release_in_the_background_still_follows_the_commit() {
+    #[distributed_lock(key = "account", ttl = "30s", release = background, database = db, transaction = tx)]
+    async fn deposit(db: &PgPool) -> Result<i64, Error> {
+        book(tx, "account", "").await
+    }
+    let ((postgres, db), fleet) = (start().await, Fleet::start(1));
+    let locks = fleet.patient_manager().await;
+    for before in 0..3 {
+        assert_eq!(locks.scope(deposit(&db)).await.unwrap(), before);
+        assert_eq!(rows(&postgres), (before + 1).to_string());
+    }
+}
