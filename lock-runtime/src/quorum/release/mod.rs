@@ -32,7 +32,7 @@ pub(super) use retries::Retries;
 #[derive(Debug)]
 pub(crate) struct Release {
     inbox: Arc<Inbox<Started>>,
-    /// Its function need not wait for it.
+    /// Its function does not wait for it.
     pub(crate) is_in_background: bool,
 }
 
