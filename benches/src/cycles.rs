@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use lock_tests::Fleet;
 use tokio::task::JoinSet;
 
-use crate::clients::{Client, acquire};
+use crate::clients::{Client, acquire, with_timeout};
 use crate::figures::{number, percentile};
 use crate::machine::processor_time;
 use crate::results::Failures;
@@ -66,10 +66,15 @@ impl Cycles {
 
     async fn run_one(&mut self, client: &dyn Client, key: String) -> Result<(), String> {
         let started = Instant::now();
-        let held = acquire(client, key).await?;
-        let acquired = started.elapsed();
-        held.release().await?;
-        self.acquire_times.push(acquired);
+        let acquired = if let Some(call) = client.run(&key) {
+            with_timeout(call).await?
+        } else {
+            let held = acquire(client, key).await?;
+            let acquired = Instant::now();
+            held.release().await?;
+            acquired
+        };
+        self.acquire_times.push(acquired.duration_since(started));
         self.total_times.push(started.elapsed());
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Row 15: a call without `wait` for a lock that another client holds.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use lock_benches::clients::{Contender, with_timeout};
 use lock_benches::figures::{percentile, time};
@@ -25,7 +25,7 @@ pub(crate) async fn run(report: &mut Report) {
     .await;
     measure(
         "15. busy lock, 1 ms away: median call",
-        Setup::far_away(NODES).await,
+        Setup::far_away(NODES, Duration::from_millis(1)).await,
         20,
         report,
     )

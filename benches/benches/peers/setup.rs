@@ -36,12 +36,12 @@ impl Setup {
         }
     }
 
-    /// Servers whose answers are a millisecond late.
-    pub(crate) async fn far_away(nodes: usize) -> Self {
+    /// Servers whose answers are late by this time.
+    pub(crate) async fn far_away(nodes: usize, delay: Duration) -> Self {
         let mut setup = Self::start(nodes).await;
         let servers = setup.fleet.servers().iter();
         setup.urls = servers
-            .map(|server| delayed(server.address(), Duration::from_millis(1)))
+            .map(|server| delayed(server.address(), delay))
             .collect();
         setup
     }
@@ -114,7 +114,7 @@ impl Setup {
     }
 
     /// Ends the turn of a contender, and deletes all keys. Returns how many keys it left on the server with the most
-    /// keys.
+    /// keys, after releases that were still on their way have arrived.
     pub(crate) async fn clean_up(&self, client: &Arc<dyn Client>) -> usize {
         client.finish().await;
         let leftover = leftover_keys(&self.fleet).await;

@@ -11,8 +11,10 @@ use lock_tests::version::native_release;
 
 use crate::setup::{NODES, Setup};
 
-const CONTENDERS: [(Contender, usize); 6] = [
-    (Contender::Ours, 15),
+/// [`background`] relies on the order of the first two.
+const CONTENDERS: [(Contender, usize); 7] = [
+    (Contender::OursRun, 15),
+    (Contender::OursBackground, 15),
     (Contender::RawMajority, 15),
     (Contender::RawAll, 3),
     (Contender::Rslock, 15),
@@ -30,13 +32,16 @@ const MANY_TASKS: Load = Load {
     time: Duration::from_millis(250),
 };
 
+/// How late each answer is in row 16.
+const DISTANCE: Duration = Duration::from_micros(500);
+
 struct Round {
     cycles: Cycles,
     leftover_keys: f64,
 }
 
 pub(crate) async fn one_task(setup: &mut Setup, report: &mut Report) {
-    let results = measure("1. one task", setup, ONE_TASK).await;
+    let results = measure("1. one task", setup, ONE_TASK, report).await;
     report
         .compare("1. one task: median cycle", time, &results, median_cycle)
         .at_most_times(1.05, Contender::RawMajority);
@@ -48,7 +53,7 @@ pub(crate) async fn one_task(setup: &mut Setup, report: &mut Report) {
 }
 
 pub(crate) async fn many_tasks(setup: &mut Setup, report: &mut Report) {
-    let results = measure("2. 64 tasks", setup, MANY_TASKS).await;
+    let results = measure("2. 64 tasks", setup, MANY_TASKS, report).await;
     report
         .compare("2. 64 tasks: cycles/s", rate, &results, cycle_rate)
         .at_least_times(
@@ -59,19 +64,11 @@ pub(crate) async fn many_tasks(setup: &mut Setup, report: &mut Report) {
     report
         .compare("2. 64 tasks: client CPU", time, &results, client_cpu)
         .at_most_times(0.5, Contender::RawMajority);
-    report
-        .compare(
-            "2. 64 tasks: leftover keys",
-            integer,
-            &results,
-            leftover_keys,
-        )
-        .at_most(0.0);
 }
 
 pub(crate) async fn one_node(report: &mut Report) {
     let mut setup = Setup::start(1).await;
-    let results = measure("3. one node, 64 tasks", &mut setup, MANY_TASKS).await;
+    let results = measure("3. one node, 64 tasks", &mut setup, MANY_TASKS, report).await;
     report
         .compare(
             "3. one node, 64 tasks: cycles/s",
@@ -80,7 +77,7 @@ pub(crate) async fn one_node(report: &mut Report) {
             cycle_rate,
         )
         .at_least_times(1.3, Contender::RawMajority);
-    let results = measure("3. one node, one task", &mut setup, ONE_TASK).await;
+    let results = measure("3. one node, one task", &mut setup, ONE_TASK, report).await;
     report
         .compare(
             "3. one node, one task: median cycle",
@@ -89,28 +86,48 @@ pub(crate) async fn one_node(report: &mut Report) {
             median_cycle,
         )
         .at_most_times(1.1, Contender::RawMajority);
+    let name = "3. one node, one task, background: median cycle";
+    report
+        .compare(name, time, background(&results), median_cycle)
+        .at_most_times(1.1, Contender::Rslock);
 }
 
 pub(crate) async fn far_away(report: &mut Report) {
-    let mut setup = Setup::far_away(NODES).await;
-    let results = measure("16. 1 ms away, one task", &mut setup, ONE_TASK).await;
-    report
-        .compare(
-            "16. 1 ms away, one task: median cycle",
-            time,
-            &results,
-            median_cycle,
-        )
-        .at_most_times(1.05, Contender::RawMajority);
-    let results = measure("16. 1 ms away, 64 tasks", &mut setup, MANY_TASKS).await;
-    report
-        .compare(
-            "16. 1 ms away, 64 tasks: cycles/s",
-            rate,
-            &results,
-            cycle_rate,
-        )
-        .at_least_times(1.0, Contender::RawMajority);
+    // The goals of `background`, as multiples of rslock.
+    for (nodes, label, most_time, least_rate) in [
+        (1, "one node", 0.6, Some(2.5)),
+        (NODES, "five nodes", 0.65, None),
+    ] {
+        let mut setup = Setup::far_away(nodes, DISTANCE).await;
+
+        let title = format!("16. {label} 0.5 ms away, one task");
+        let results = measure(&title, &mut setup, ONE_TASK, report).await;
+        let name = format!("{title}: median cycle");
+        report
+            .compare(&name, time, &results, median_cycle)
+            .at_most_times(1.05, Contender::RawMajority);
+        let name = format!("{title}, background: median cycle");
+        report
+            .compare(&name, time, background(&results), median_cycle)
+            .at_most_times(most_time, Contender::Rslock);
+
+        let title = format!("16. {label} 0.5 ms away, 64 tasks");
+        let results = measure(&title, &mut setup, MANY_TASKS, report).await;
+        report
+            .compare(&format!("{title}: cycles/s"), rate, &results, cycle_rate)
+            .at_least_times(1.0, Contender::RawMajority);
+        if let Some(least_rate) = least_rate {
+            let name = format!("{title}, background: cycles/s");
+            report
+                .compare(&name, rate, background(&results), cycle_rate)
+                .at_least_times(least_rate, Contender::Rslock);
+        }
+    }
+}
+
+/// Puts `background` first, so that a goal applies to it.
+fn background(results: &[Results<Round>]) -> &[Results<Round>] {
+    &results[1..]
 }
 
 fn median_cycle(result: &Results<Round>) -> f64 {
@@ -129,7 +146,13 @@ fn leftover_keys(result: &Results<Round>) -> f64 {
     result.max(|round| round.leftover_keys)
 }
 
-async fn measure(title: &str, setup: &mut Setup, load: Load) -> Vec<Results<Round>> {
+/// Prints the table of one case, and adds the goal that this library leaves no key.
+async fn measure(
+    title: &str,
+    setup: &mut Setup,
+    load: Load,
+    report: &mut Report,
+) -> Vec<Results<Round>> {
     let results = in_turns(&CONTENDERS, async |contender, _| {
         let client = setup.client(contender).await;
         Round {
@@ -157,5 +180,11 @@ async fn measure(title: &str, setup: &mut Setup, load: Load) -> Vec<Results<Roun
             }),
         ],
     );
+    for (way, results) in [("", &results[..]), (", background", background(&results))] {
+        let name = format!("{title}{way}: leftover keys");
+        report
+            .compare(&name, integer, results, leftover_keys)
+            .at_most(0.0);
+    }
     results
 }

@@ -8,11 +8,12 @@ mod rslock;
 mod tokio_mutex;
 
 pub use ours::Ours;
+use ours::Way;
 
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
@@ -70,6 +71,12 @@ pub trait Client: Send + Sync {
         self.acquire(key)
     }
 
+    /// Acquires and releases a free lock in one call, and returns when it had the lock. Returns `None` if the contender
+    /// is measured with [`Self::acquire`] and a release.
+    fn run(&self, _key: &str) -> Option<Reply<Instant>> {
+        None
+    }
+
     /// Returns when the work of all dropped calls has ended.
     fn finish(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(std::future::ready(()))
@@ -118,6 +125,10 @@ fn repeat(
 pub enum Contender {
     /// This library.
     Ours,
+    /// This library with `run`, which guards a body as the attribute does.
+    OursRun,
+    /// The same, but a call does not wait for its release.
+    OursBackground,
     /// This library with fencing tokens.
     OursFenced,
     /// The crate `redis`. It waits for the answers of all nodes.
@@ -139,8 +150,10 @@ pub enum Contender {
 }
 
 impl Contender {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 12] = [
         Self::Ours,
+        Self::OursRun,
+        Self::OursBackground,
         Self::OursFenced,
         Self::RawAll,
         Self::RawMajority,
@@ -156,6 +169,8 @@ impl Contender {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ours => "lock-runtime",
+            Self::OursRun => "lock-runtime, default",
+            Self::OursBackground => "lock-runtime, background",
             Self::OursFenced => "lock-runtime, fenced",
             Self::RawAll => "redis, all answers",
             Self::RawMajority => "redis, majority",
@@ -179,6 +194,8 @@ impl Contender {
     pub async fn connect(self, urls: &[String]) -> Arc<dyn Client> {
         match self {
             Self::Ours => Arc::new(Ours::connect(urls).await),
+            Self::OursRun => Arc::new(Ours::connect(urls).await.with_way(Way::Run)),
+            Self::OursBackground => Arc::new(Ours::connect(urls).await.with_way(Way::Background)),
             Self::OursFenced => Arc::new(Ours::connect(urls).await.fenced()),
             Self::RawAll => Arc::new(raw::Raw::connect(urls).await.waiting_for_all()),
             Self::RawMajority => Arc::new(raw::Raw::connect(urls).await),

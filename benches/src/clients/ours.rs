@@ -1,6 +1,6 @@
 //! This library, with its public API.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_runtime::{Lease, LockError, LockManager, LockManagerBuilder, LockRequest};
 
@@ -12,12 +12,21 @@ const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer than any test.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
+/// How a cycle uses its lock.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Way {
+    Lease,
+    Run,
+    Background,
+}
+
 /// A lock manager.
 #[derive(Debug)]
 pub struct Ours {
     locks: LockManager,
     ttl: Duration,
     is_fenced: bool,
+    way: Way,
 }
 
 impl Ours {
@@ -39,6 +48,7 @@ impl Ours {
             locks,
             ttl,
             is_fenced: false,
+            way: Way::Lease,
         }
     }
 
@@ -47,6 +57,10 @@ impl Ours {
             is_fenced: true,
             ..self
         }
+    }
+
+    pub(super) fn with_way(self, way: Way) -> Self {
+        Self { way, ..self }
     }
 
     fn request(&self, key: String) -> LockRequest {
@@ -64,6 +78,18 @@ impl Client for Ours {
                 Err(error) => Err(error.to_string()),
             }
         })
+    }
+
+    fn run(&self, key: &str) -> Option<Reply<Instant>> {
+        let request = match self.way {
+            Way::Lease => return None,
+            Way::Run => self.request(key.to_owned()),
+            Way::Background => self.request(key.to_owned()).release_in_background(),
+        };
+        Some(Box::pin(async move {
+            let acquired = request.run(|_| async { Instant::now() }).await;
+            acquired.map_err(|error| error.to_string())
+        }))
     }
 
     fn wait(&self, key: String) -> Reply<HeldLock> {
