@@ -24,11 +24,16 @@ mod heavy {
         else {
             panic!("unexpected result:\n{output}");
         };
-        let handovers = lines.iter().find_map(|line| {
-            let (before, _) = line.split_once(" were handed over")?;
-            before.rsplit(' ').next()?.parse::<usize>().ok()
-        });
-        assert!(handovers.is_some_and(|count| count > 0), "{output}");
+        for event in [
+            " were handed over",
+            " bodies ran in clients that release in the background",
+        ] {
+            let count = lines.iter().find_map(|line| {
+                let (before, _) = line.split_once(event)?;
+                before.rsplit(' ').next()?.parse::<usize>().ok()
+            });
+            assert!(count.is_some_and(|count| count > 0), "{event}\n{output}");
+        }
         // With fewer events, the run would prove nothing.
         assert!(acquisitions >= 20 && faults >= 20, "{output}");
     }

@@ -3,7 +3,7 @@
 use crate::analysis::lease_note;
 use crate::settings::{CALM_BODY, KEYS, MAX_TTL, NODE_TIMEOUT, SHORTEST_TTL, Workload};
 use futures_util::future::join_all;
-use lock_runtime::{Lease, LockError, LockManager, distributed_lock};
+use lock_runtime::{Lease, LockError, LockManager, LockRequest, distributed_lock};
 use lock_tests::Recorder;
 use lock_tests::recorder::Inside;
 use rustix::time::{ClockId, clock_gettime};
@@ -29,11 +29,19 @@ struct Client {
     locks: LockManager,
     entries: AtomicU32,
     workload: Workload,
+    /// Whether `run` and the attribute return before their release is confirmed.
+    is_background: bool,
 }
 
 /// Uses locks until standard input ends. `clock_offset` is how many milliseconds the wall clock is ahead.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(name: &str, record: &str, clock_offset: i64, workload: Workload) {
+pub(crate) async fn run(
+    name: &str,
+    record: &str,
+    clock_offset: i64,
+    workload: Workload,
+    is_background: bool,
+) {
     let nodes = std::env::var("LOCK_NODES").expect("LOCK_NODES lists the nodes");
     let locks = LockManager::builder()
         .nodes(&nodes)
@@ -52,14 +60,26 @@ pub(crate) async fn run(name: &str, record: &str, clock_offset: i64, workload: W
         locks,
         entries: AtomicU32::new(0),
         workload,
+        is_background,
     };
     let calls = workload
         .permits()
         .map_or(CONCURRENT_CALLS, |_| CALLS_FOR_PERMITS);
     join_all((0..calls).map(|_| client.use_locks())).await;
+    let shutdown = client.locks.shutdown(Duration::ZERO).await;
+    assert_eq!(shutdown.stopped, 0, "all calls had ended");
 }
 
 impl Client {
+    fn lock(&self, key: &'static str) -> LockRequest {
+        let request = self.locks.lock(key);
+        if self.is_background {
+            request.release_in_background()
+        } else {
+            request
+        }
+    }
+
     async fn use_locks(&self) {
         while !INPUT_ENDED.load(Ordering::SeqCst) {
             let result = match self.workload.permits() {
@@ -82,7 +102,7 @@ impl Client {
         let key = KEYS[fastrand::usize(..KEYS.len())];
         let wait = Duration::from_millis(fastrand::u64(..2000));
         let work_time = work_time();
-        let request = self.locks.lock(key).fenced(true).wait(wait);
+        let request = self.lock(key).fenced(true).wait(wait);
         let ttl = ttl();
         match fastrand::u8(..3) {
             0 => {
@@ -92,10 +112,12 @@ impl Client {
                     .await
             }
             1 => {
-                guarded(&self.locks.clone(), key, wait, async |lease| {
-                    self.work(key, lease, work_time).await;
-                })
-                .await
+                let body = async |lease: &Lease| self.work(key, lease, work_time).await;
+                if self.is_background {
+                    guarded_in_background(&self.locks, key, wait, body).await
+                } else {
+                    guarded(&self.locks, key, wait, body).await
+                }
             }
             _ => {
                 let lease = request.ttl(ttl).acquire().await?;
@@ -111,7 +133,7 @@ impl Client {
 
     /// Uses a permit, with `run` or with a lease. Each permit is a place of its own in the record.
     async fn use_permit(&self, permits: u16) -> Result<(), LockError> {
-        let request = self.locks.lock(KEYS[0]).permits(permits);
+        let request = self.lock(KEYS[0]).permits(permits);
         let work = async |lease: &Lease, time| {
             self.work(&format!("permit-{}", lease.permit()), lease, time)
                 .await;
@@ -166,6 +188,17 @@ impl Client {
 
 #[distributed_lock(key = "{key}", ttl = "800ms", wait = wait, fenced = true, lease = lease, manager = locks)]
 async fn guarded(
+    locks: &LockManager,
+    key: &str,
+    wait: Duration,
+    body: impl AsyncFnOnce(&Lease),
+) -> Result<(), LockError> {
+    body(lease).await;
+    Ok(())
+}
+
+#[distributed_lock(key = "{key}", ttl = "800ms", wait = wait, fenced = true, lease = lease, manager = locks, release = background)]
+async fn guarded_in_background(
     locks: &LockManager,
     key: &str,
     wait: Duration,

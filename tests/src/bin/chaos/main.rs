@@ -23,6 +23,8 @@
 //!
 //! With `--permits N`, each client has eight tasks, and all share one key. Each permit is checked like a lock, and at
 //! most N bodies may run at once.
+//!
+//! Every second client has `release = background`. With `--background`, all have it.
 
 mod analysis;
 mod bodies;
@@ -33,7 +35,7 @@ mod settings;
 
 use lock_tests::Recorder;
 use runner::Outcome;
-use settings::{CLIENTS, Workload};
+use settings::{BACKGROUND, CLIENTS, Plan, Workload};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -41,12 +43,15 @@ use std::time::Duration;
 const DEFAULT_SECONDS: u64 = 30;
 
 const USAGE: &str = "\
-usage: scripts/chaos [--seconds N] [--permits P [--no-faults]] [--record FILE] [--with PROGRAM]
+usage: scripts/chaos [--seconds N] [--background] [--permits P [--no-faults]] [--record FILE] [--with PROGRAM]
 
 Runs five servers and eight clients under faults for N seconds, by default 30. The last line is
     acquisitions=N faults=N overlaps=N fence_regressions=N keys_left=N
 and the exit status is 1 unless the last three are 0. FILE keeps the record of what the clients did.
 PROGRAM is another build of this program, which runs half of the clients. See scripts/released.
+
+Every second client releases its locks in the background, or none with --no-faults. With --background, all do.
+The clients of PROGRAM never do.
 
 With --permits, the clients share P permits of one key. The last line then ends with most_bodies=N, which must be at
 most P. With --no-faults, each body takes 20 ms. Use that to measure how well the permits are used and shared.";
@@ -56,6 +61,7 @@ struct Flags<'a> {
     seconds: Option<u64>,
     record: Option<&'a str>,
     other: Option<PathBuf>,
+    is_background: bool,
 }
 
 fn parse<'a>(mut arguments: &[&'a str]) -> Option<(Flags<'a>, Workload)> {
@@ -63,6 +69,10 @@ fn parse<'a>(mut arguments: &[&'a str]) -> Option<(Flags<'a>, Workload)> {
     while let [flag, rest @ ..] = arguments {
         if *flag == "--no-faults" {
             (has_faults, arguments) = (false, rest);
+            continue;
+        }
+        if *flag == "--background" {
+            (flags.is_background, arguments) = (true, rest);
             continue;
         }
         let (value, rest) = rest.split_first()?;
@@ -88,8 +98,9 @@ fn main() -> ExitCode {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
         ["client", name, record, clock, ref flags @ ..] => {
-            let (_, workload) = parse(flags).expect("the flags of a workload");
-            client::run(name, record, clock.parse().expect("milliseconds"), workload);
+            let (flags, workload) = parse(flags).expect("the flags of a workload");
+            let clock = clock.parse().expect("milliseconds");
+            client::run(name, record, clock, workload, flags.is_background);
             return ExitCode::SUCCESS;
         }
         ["--help"] => {
@@ -104,7 +115,12 @@ fn main() -> ExitCode {
     };
     let time = Duration::from_secs(flags.seconds.unwrap_or(DEFAULT_SECONDS));
     let record = flags.record.map_or_else(Recorder::new, Recorder::open);
-    report(&runner::run(time, record, flags.other, workload), workload)
+    let plan = Plan {
+        workload,
+        other: flags.other,
+        all_in_background: flags.is_background,
+    };
+    report(&runner::run(time, record, plan), workload)
 }
 
 fn report(outcome: &Outcome, workload: Workload) -> ExitCode {
@@ -113,6 +129,12 @@ fn report(outcome: &Outcome, workload: Workload) -> ExitCode {
         keys_left,
     } = outcome;
     print!("{findings}");
+    let bodies = findings.bodies.iter();
+    let in_background = bodies.filter(|body| body.client.starts_with(BACKGROUND));
+    println!(
+        "{} bodies ran in clients that release in the background",
+        in_background.count()
+    );
     for key in keys_left {
         println!("key left: {key}");
     }

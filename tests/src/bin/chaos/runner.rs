@@ -2,14 +2,14 @@
 
 use crate::analysis::{CONTINUED, FAULTS, Findings, KILLED, analyze, fault_note};
 use crate::settings::{
-    CLIENTS, CLOCK_OFFSETS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS, MAX_TTL, NODES, Workload,
+    BACKGROUND, CLIENTS, CLOCK_OFFSETS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS, MAX_TTL, NODES,
+    Plan,
 };
 use lock_tests::fleet::{MARKER, voting_incarnation};
 use lock_tests::processes::Peer;
 use lock_tests::recorder::Inside;
 use lock_tests::{DEADLINE, Disk, Fleet, Mode, Proxy, Recorder, RedisServer, eventually};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,9 +35,7 @@ struct Run {
     clients: [Mutex<Client>; CLIENTS],
     faults: AtomicUsize,
     end: Instant,
-    /// Another build of this program, for half of the clients.
-    other: Option<PathBuf>,
-    workload: Workload,
+    plan: Plan,
 }
 
 struct Client {
@@ -104,12 +102,8 @@ impl ServerFault {
 
 /// Makes servers and clients fail for this time. Then it waits until all clients have ended, and analyzes the record.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(
-    time: Duration,
-    record: Recorder,
-    other: Option<PathBuf>,
-    workload: Workload,
-) -> Outcome {
+pub(crate) async fn run(time: Duration, record: Recorder, plan: Plan) -> Outcome {
+    let workload = plan.workload;
     let options = (0..NODES).map(|node| match disk_of(node) {
         Disk::Keep => RedisServer::options().append_only("everysec"),
         Disk::Lose => RedisServer::options(),
@@ -125,16 +119,7 @@ pub(crate) async fn run(
         fleet = fleet.behind_proxies();
     }
     fleet.bootstrap().await;
-    let client = |number| {
-        Mutex::new(Client::start(
-            number,
-            1,
-            &fleet,
-            &record,
-            other.as_deref(),
-            workload,
-        ))
-    };
+    let client = |number| Mutex::new(Client::start(number, 1, &fleet, &record, &plan));
     let run = Arc::new(Run {
         clients: std::array::from_fn(client),
         fault_record: record.enter(FAULTS, "conductor"),
@@ -143,8 +128,7 @@ pub(crate) async fn run(
         servers: Default::default(),
         faults: AtomicUsize::new(0),
         end: Instant::now() + time,
-        other,
-        workload,
+        plan,
     });
     let mut tasks = JoinSet::new();
     if workload.has_faults() {
@@ -176,15 +160,13 @@ impl Client {
         generation: usize,
         fleet: &Fleet,
         record: &Recorder,
-        other: Option<&Path>,
-        workload: Workload,
+        plan: &Plan,
     ) -> Self {
-        let (kind, program) = match other {
-            Some(other) if number >= CLIENTS / 2 => ("other", other.to_owned()),
-            _ => (
-                "client",
-                std::env::current_exe().expect("the path of this program"),
-            ),
+        let this = || std::env::current_exe().expect("the path of this program");
+        let (kind, program, flag) = match &plan.other {
+            Some(other) if number >= CLIENTS / 2 => ("other", other.clone(), None),
+            _ if plan.is_background(number) => (BACKGROUND, this(), Some("--background")),
+            _ => ("client", this(), None),
         };
         let name = format!("{kind}-{number}.{generation}");
         let mut command = Command::new(program);
@@ -192,7 +174,8 @@ impl Client {
             .args(["client", &name])
             .arg(record.path())
             .arg(CLOCK_OFFSETS[number].to_string())
-            .args(workload.flags())
+            .args(plan.workload.flags())
+            .args(flag)
             .env("LOCK_NODES", fleet.lock_nodes());
         Self {
             name,
@@ -293,8 +276,7 @@ impl Run {
             client.generation + 1,
             &self.fleet,
             &self.record,
-            self.other.as_deref(),
-            self.workload,
+            &self.plan,
         );
     }
 

@@ -1,6 +1,26 @@
 //! The numbers of a run.
 
+use std::path::PathBuf;
 use std::time::Duration;
+
+/// Which clients a run has.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) workload: Workload,
+    /// Another build of this program, for half of the clients. It may not know `--background`, so it never gets it.
+    pub(crate) other: Option<PathBuf>,
+    pub(crate) all_in_background: bool,
+}
+
+impl Plan {
+    /// Whether this client releases in the background. A run without faults measures, so it does not mix both ways.
+    pub(crate) fn is_background(&self, client: usize) -> bool {
+        self.all_in_background || (self.workload.has_faults() && client % 2 == 1)
+    }
+}
+
+/// The start of the name of each client that releases in the background.
+pub(crate) const BACKGROUND: &str = "background";
 
 /// What the clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
