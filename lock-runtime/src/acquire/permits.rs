@@ -184,6 +184,7 @@ impl Search<'_> {
             .as_ref()
             .and_then(QueuePermit::next_needs)
             .is_some();
+        let mut earlier = quorum.background.on_its_way(&key);
         let mut choice = self.pool.guess(others_wait);
         let (mut races, mut doubts) = (0..MOST_RACES, DOUBTS.into_iter());
         loop {
@@ -200,15 +201,14 @@ impl Search<'_> {
                     return Err(error);
                 }
             }
-            let earlier = quorum.background.on_its_way(&key);
             let found = self.survey(&wanted).await;
             let mut found = found.inspect_err(|_| self.pool.forget_survey())?;
             choice = self.pool.choose(std::mem::take(&mut found.free));
             if choice.is_some() {
                 continue;
             }
-            if let Some(release) = earlier.filter(|_| races.next().is_some()) {
-                release.ended().await;
+            if let Some(release) = earlier.take() {
+                release.complete().await;
             } else {
                 match doubts
                     .next()

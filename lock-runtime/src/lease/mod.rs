@@ -167,7 +167,7 @@ impl Lease {
         let is_expired = self.0.left() == Err(End::Lost(Loss::Expired));
         let mut result = Ok(());
         for release in self.0.release() {
-            if may_return_early && release.is_in_background {
+            if may_return_early && release.is_in_background() {
                 continue;
             }
             if let Err(Unconfirmed { was_lost, votes }) = release.confirmed().await {

@@ -120,7 +120,7 @@ impl Grant {
         let lifecycle = &self.quorum.lifecycle;
         lifecycle.releases.enter();
         lifecycle.grants.leave();
-        let mut release = Release::start(Releasing {
+        let release = Release::start(Releasing {
             quorum: Arc::clone(&self.quorum),
             key: self.key.clone(),
             owner: Arc::clone(&self.owner),
@@ -131,7 +131,7 @@ impl Grant {
             success: self.success.take(),
         });
         if self.releases_in_background {
-            self.quorum.background.add(&mut release);
+            self.quorum.background.add(&release);
         }
         release
     }

@@ -212,7 +212,7 @@ impl Quorum {
                     (acquired, _) => return acquired,
                 }
             };
-            release.ended().await;
+            Box::pin(release.complete()).await;
         }
     }
 

@@ -62,6 +62,27 @@ async fn a_release_that_is_overtaken_refuses_no_later_call() {
     }
 }
 
+/// The server refuses the release once. Its retry would come later than the next call.
+#[tokio::test]
+async fn a_release_that_has_failed_is_counted_and_refuses_no_later_call() {
+    for has_permits in [false, true] {
+        let fleet = Fleet::start(1).behind_proxies();
+        let locks = fleet.patient_manager().await;
+        let (proxy, server) = (&fleet.proxies()[0], &fleet.servers()[0]);
+        let allow = |rule| server.command::<()>(&["ACL", "SETUSER", lock_tests::acl::USER, rule]);
+        let lock = locks.lock("k").ttl(TTL).release_in_background();
+        let lock = if has_permits { lock.permits(1) } else { lock };
+        let first = lock.clone().run(|_| async { proxy.set(Mode::Blackhole) });
+        first.await.unwrap();
+        allow("-del");
+        proxy.set(Mode::Pass);
+        let has_failed = || locks.stats().releases_unconfirmed == 1;
+        eventually(DEADLINE, "the release fails", has_failed).await;
+        allow("+del");
+        lock.acquire().await.unwrap().release().await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn calls_on_one_key_are_never_busy() {
     let (fleet, cluster) = (Fleet::start(5), Cluster::start().await);

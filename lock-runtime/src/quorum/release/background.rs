@@ -1,19 +1,22 @@
-//! The releases that no function waits for, until their result is clear.
+//! The releases that no function waits for, until they are confirmed or given up.
 //!
 //! The table has a fixed size. If the place of a key is taken, its function waits for the release. So releases cannot fall behind
 //! without a limit.
 //!
 //! The next request for a key follows its release on the same connection. But a server can need the release twice, for example if
-//! it does not know the script. So a call that finds the lock busy asks again when that release has ended.
+//! it does not know the script, or if the connection breaks. So a call that finds the lock busy completes that release, and asks again.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{Release, Started};
 use crate::key::LockKey;
-use crate::quorum::replies::Inbox;
+use crate::node::ReplyTo;
+use crate::quorum::replies::{Collector, Inbox};
 use crate::util::mutex::Locked;
 
 const MOST: u16 = 4096;
@@ -26,23 +29,28 @@ pub(crate) struct Background(OnceLock<Box<[Place]>>);
 
 impl Background {
     /// Keeps the release if there is a place for it.
-    pub(in crate::quorum) fn add(&self, release: &mut Release) {
+    pub(in crate::quorum) fn add(&self, release: &Release) {
         self.0
             .get_or_init(|| (0..MOST).map(|_| Place::default()).collect());
         let Some(place) = self.place(release.key()) else {
             return;
         };
         let mut place = place.locked();
-        release.is_in_background = place.upgrade().is_none_or(|earlier| earlier.is_clear());
-        if release.is_in_background {
-            *place = Arc::downgrade(&release.inbox);
+        // If it has failed already, its function reports that.
+        if !release.0.is_clear() && place.upgrade().is_none_or(|earlier| is_settled(&earlier)) {
+            release
+                .0
+                .collector
+                .is_in_background
+                .store(true, Ordering::Release);
+            *place = Arc::downgrade(&release.0);
         }
     }
 
     /// The release of this key that is still on its way.
     pub(crate) fn on_its_way(&self, key: &LockKey) -> Option<OnItsWay> {
         let inbox = self.place(key)?.locked().upgrade()?;
-        (inbox.collector.releasing.key == *key && !inbox.is_clear()).then_some(OnItsWay(inbox))
+        (inbox.collector.releasing.key == *key && !is_settled(&inbox)).then_some(OnItsWay(inbox))
     }
 
     fn place(&self, key: &LockKey) -> Option<&Place> {
@@ -51,15 +59,32 @@ impl Background {
     }
 }
 
-/// A release whose result was not clear when a call began to ask.
+fn is_settled(inbox: &Inbox<Started>) -> bool {
+    inbox.read(|replies| inbox.collector.is_enough(replies))
+}
+
+/// A release that was not confirmed when a call began to ask.
 #[derive(Debug)]
 pub(crate) struct OnItsWay(Arc<Inbox<Started>>);
 
 impl OnItsWay {
-    /// Each node answers within its timeout. This polls, because an inbox wakes only one caller.
-    pub(crate) async fn ended(self) {
+    /// Waits for the answers, and sends the release again to the nodes that have failed. Each answers within its timeout.
+    pub(crate) async fn complete(self) {
+        // An inbox wakes only one caller.
         while !self.0.is_clear() {
             sleep(Duration::from_millis(1)).await;
         }
+        let releasing = &self.0.collector.releasing;
+        let nodes = releasing.quorum.nodes.iter().enumerate();
+        let failed = nodes.filter(|(node, _)| {
+            self.0
+                .read(|replies| matches!(replies[*node], Some(Err(_))))
+        });
+        join_all(failed.map(|(position, node)| {
+            let (reply, answer) = ReplyTo::future(position);
+            node.send(&releasing.request(true), reply);
+            answer
+        }))
+        .await;
     }
 }

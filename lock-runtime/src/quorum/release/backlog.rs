@@ -59,7 +59,9 @@ impl Backlogs {
 
     /// Sends the release to a node, now or when the window has room.
     pub(super) fn send(&self, node: usize, release: &Release, request: &Arc<Request>) {
-        let Started { releasing, weight } = &release.collector;
+        let Started {
+            releasing, weight, ..
+        } = &release.collector;
         let (backlog, quorum) = (&self.nodes[node], &releasing.quorum);
         let has_room = !backlog.has_task.load(SeqCst) && backlog.sent.load(SeqCst) < self.window;
         // Attempts are paced already, and the next round of an attempt needs the key.
@@ -122,7 +124,9 @@ impl Backlog {
         let mut waiting = self.waiting.locked();
         let place = *waiting.releases.range(from..=to).next()?.0;
         let release = waiting.releases.remove(&place)?;
-        let Started { releasing, weight } = &release.collector;
+        let Started {
+            releasing, weight, ..
+        } = &release.collector;
         waiting.weight -= weight;
         drop(waiting);
         releasing.quorum.nodes[node].send(&releasing.request(false), self.enter(node, &release));

@@ -30,17 +30,14 @@ pub(super) use retries::Retries;
 
 /// A release on its way. Dropping this does not stop it.
 #[derive(Debug)]
-pub(crate) struct Release {
-    inbox: Arc<Inbox<Started>>,
-    /// Its function does not wait for it.
-    pub(crate) is_in_background: bool,
-}
+pub(crate) struct Release(Arc<Inbox<Started>>);
 
 #[derive(Debug)]
 struct Started {
     releasing: Releasing,
     /// For how many releases it counts in windows and limits: one, and one more for each KiB of its record.
     weight: usize,
+    is_in_background: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -78,7 +75,14 @@ impl Release {
             } => 1 + kept.bytes() / 1024,
             _ => 1,
         };
-        let inbox = Inbox::new(quorum.nodes.len(), Started { releasing, weight });
+        let inbox = Inbox::new(
+            quorum.nodes.len(),
+            Started {
+                releasing,
+                weight,
+                is_in_background: AtomicBool::new(false),
+            },
+        );
         let Releasing { owner, success, .. } = &inbox.collector.releasing;
         let mut was_sent = false;
         for node in inbox.expect(|node, _| success.is_some() || owner.sent_to.contains(node)) {
@@ -88,14 +92,16 @@ impl Release {
         if !was_sent {
             Started::all_answered(&inbox);
         }
-        Self {
-            inbox,
-            is_in_background: false,
-        }
+        Self(inbox)
+    }
+
+    /// Whether its function does not wait for it.
+    pub(crate) fn is_in_background(&self) -> bool {
+        self.0.collector.is_in_background.load(Ordering::Acquire)
     }
 
     pub(crate) fn key(&self) -> &LockKey {
-        &self.inbox.collector.releasing.key
+        &self.0.collector.releasing.key
     }
 
     /// Waits until a majority has confirmed the release.
@@ -104,14 +110,14 @@ impl Release {
     ///
     /// No majority can confirm it now.
     pub(crate) async fn confirmed(&self) -> Result<(), Unconfirmed> {
-        self.inbox.enough().await;
-        self.inbox.read(|replies| {
+        self.0.enough().await;
+        self.0.read(|replies| {
             if is_confirmed(replies) {
                 return Ok(());
             }
             Err(Unconfirmed {
                 was_lost: was_lost(replies),
-                votes: self.inbox.collector.releasing.votes(replies),
+                votes: self.0.collector.releasing.votes(replies),
             })
         })
     }
@@ -161,6 +167,9 @@ impl Collector for Started {
             && !is_confirmed
         {
             metrics.release_failed();
+            if inbox.collector.is_in_background.load(Ordering::Acquire) {
+                quorum.counters.releases_unconfirmed.add();
+            }
         }
         if is_confirmed && success.as_ref().is_some_and(|success| success.choose()) {
             inbox.read(|replies| {

@@ -73,7 +73,9 @@ impl Retries {
     }
 
     pub(super) fn add(&self, release: &Arc<Inbox<Started>>, nodes: &[usize], is_needed: bool) {
-        let Started { releasing, weight } = &release.collector;
+        let Started {
+            releasing, weight, ..
+        } = &release.collector;
         let quorum = &releasing.quorum;
         let time = match releasing.success {
             Some(_) => releasing.ttl.saturating_mul(RECORD_TTLS),
@@ -190,7 +192,9 @@ impl Task {
                 break;
             };
             if now < retry.expires {
-                let Started { releasing, weight } = &retry.release.collector;
+                let Started {
+                    releasing, weight, ..
+                } = &retry.release.collector;
                 room = room.saturating_sub(*weight);
                 let (reply, answer) = ReplyTo::future(self.node);
                 self.quorum.nodes[self.node].send(&releasing.request(true), reply);
