@@ -4,6 +4,7 @@ use crate::child::ChildProcess;
 use crate::wait::{DEADLINE, eventually_blocking};
 use rustix::process::{Signal, geteuid};
 use std::fs::{File, read_dir, read_to_string};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::os::unix::fs::chown;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -27,6 +28,8 @@ const PGBOUNCER: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../target/pgbouncer/usr/sbin/pgbouncer"
 );
+
+const TEMPLATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/postgres");
 
 /// `initdb` needs one or two seconds of CPU time, and much longer on a busy machine.
 const SET_UP_DEADLINE: Duration = DEADLINE.saturating_mul(4);
@@ -184,7 +187,42 @@ fn serve(programs: &Path, directory: &Path) -> ChildProcess {
     spawn(&mut command)
 }
 
+/// Copies the empty database of an earlier test if there is one, because `initdb` takes much longer.
 fn make_database(programs: &Path, directory: &Path) {
+    let version = Command::new(programs.join("initdb"))
+        .arg("--version")
+        .output();
+    let version = version.unwrap_or_else(|error| missing(&programs.join("initdb"), &error));
+    let name = BuildHasherDefault::<DefaultHasher>::default()
+        .hash_one((version.stdout, geteuid().as_raw()));
+    let (templates, data) = (Path::new(TEMPLATES), directory.join("data"));
+    let template = templates.join(format!("{name:x}"));
+    if template.exists() {
+        copy(&template, &data);
+    } else {
+        initdb(programs, directory);
+        std::fs::create_dir_all(templates).expect("the target directory is writable");
+        let draft = TempDir::new_in(templates).expect("the target directory is writable");
+        copy(&data, &draft.path().join("data"));
+        // This fails if another test was faster.
+        std::fs::rename(draft.path().join("data"), template).ok();
+    }
+    // In this file, `ALTER SYSTEM` can change it.
+    std::fs::write(data.join("postgresql.auto.conf"), "fsync = off\n")
+        .expect("the temporary directory is writable");
+}
+
+/// Keeps owners and permissions.
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
+    assert!(
+        copied.is_ok_and(|status| status.success()),
+        "cannot copy {}",
+        from.display()
+    );
+}
+
+fn initdb(programs: &Path, directory: &Path) {
     let mut command = command(&programs.join("initdb"), directory);
     command
         .args(["-D", "data", "--username", USER, "--auth", "trust"])
@@ -192,9 +230,6 @@ fn make_database(programs: &Path, directory: &Path) {
     let mut initdb = spawn(&mut command);
     let status = eventually_blocking(SET_UP_DEADLINE, "initdb ends", || initdb.exited());
     assert!(status.success(), "initdb: {status}\n{}", log(directory));
-    // In this file, `ALTER SYSTEM` can change it.
-    std::fs::write(directory.join("data/postgresql.auto.conf"), "fsync = off\n")
-        .expect("the temporary directory is writable");
 }
 
 /// A command that works in the directory and writes its output to the log there.

@@ -80,6 +80,7 @@ async fn a_release_that_has_failed_is_counted_and_refuses_no_later_call() {
         eventually(DEADLINE, "the release fails", has_failed).await;
         allow("+del");
         lock.acquire().await.unwrap().release().await.unwrap();
+        server.command::<()>(&["ACL", "LOG", "RESET"]);
     }
 }
 
