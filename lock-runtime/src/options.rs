@@ -28,7 +28,8 @@ pub(crate) struct LockOptions {
     pub(crate) wait: Option<Duration>,
     pub(crate) hold_at_least: Duration,
     pub(crate) extend: bool,
-    pub(crate) max_hold: Option<Duration>,
+    /// Boxed, because few calls have it, and each guarded future contains the options.
+    pub(crate) max_hold: Option<Box<Duration>>,
     pub(crate) on_lost: OnLost,
     /// The function runs in a task of its own, so that it finishes if its caller is dropped.
     pub(crate) finishes: bool,
@@ -125,6 +126,10 @@ impl LockOptions {
     /// The key that errors and logs name.
     pub(crate) fn first_key(&self) -> LockKey {
         self.keys.first().cloned().unwrap_or_else(|| "".into())
+    }
+
+    pub(crate) fn max_hold(&self) -> Option<Duration> {
+        self.max_hold.as_deref().copied()
     }
 
     pub(crate) fn is_job(&self) -> bool {
@@ -270,11 +275,11 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
             format!(
                 "hold_at_least ({keep:?}) is longer than max_ttl ({max_ttl:?}); raise max_ttl in all services"
             )
-        } else if let Some(most) = self.max_hold.filter(|most| *most < ttl.min(max_ttl)) {
+        } else if let Some(most) = self.max_hold().filter(|most| *most < ttl.min(max_ttl)) {
             format!(
                 "it is longer than max_hold ({most:?}); use a shorter ttl, or a longer max_hold"
             )
-        } else if let Some(most) = self.max_hold.filter(|most| *most < keep) {
+        } else if let Some(most) = self.max_hold().filter(|most| *most < keep) {
             setting = "hold_at_least";
             format!(
                 "hold_at_least ({keep:?}) is longer than max_hold ({most:?}); shorten hold_at_least, or raise max_hold"
@@ -364,9 +369,9 @@ mod tests {
             assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
         }
         let second = Duration::from_secs(1);
-        let keeps = |hold_at_least, max_hold| LockOptions {
+        let keeps = |hold_at_least, max_hold: Option<Duration>| LockOptions {
             hold_at_least,
-            max_hold,
+            max_hold: max_hold.map(Box::new),
             ..options(&["k"], second)
         };
         for options in [

@@ -83,7 +83,7 @@ impl LeaseInner {
     ) -> Arc<Self> {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
-        let expiry = Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold);
+        let expiry = Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold());
         let expiry = Arc::new(expiry);
         let keep = Some(options.hold_at_least).filter(|keep| !keep.is_zero());
         for (permit, grant) in &mut grants {

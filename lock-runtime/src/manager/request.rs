@@ -153,7 +153,7 @@ impl<R> LockRequest<R> {
     /// The lock is lost after this time, even if it was renewed. It must not be shorter than the TTL or
     /// `hold_at_least`. Default: no limit.
     pub fn max_hold(mut self, max_hold: Duration) -> Self {
-        self.options.max_hold = Some(max_hold);
+        self.options.max_hold = Some(Box::new(max_hold));
         self
     }
 
