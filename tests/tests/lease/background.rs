@@ -6,12 +6,16 @@ use lock_tests::{Cluster, DEADLINE, Fleet, Mode, eventually};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(60);
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[distributed_lock(key = "order:{id}", ttl = "60s", release = background, manager = locks)]
 async fn update(locks: &LockManager, id: usize, body: impl FnOnce()) -> Result<(), LockError> {
     body();
     Ok(())
+}
+
+fn most_patient(fleet: &Fleet) -> LockManager {
+    let builder = fleet.builder().node_timeout(Duration::from_secs(10));
+    builder.build().unwrap()
 }
 
 async fn repeat(locks: &LockManager, calls: usize) {
@@ -24,11 +28,7 @@ async fn repeat(locks: &LockManager, calls: usize) {
 #[tokio::test]
 async fn the_function_returns_before_its_release_arrives_and_a_shutdown_waits_for_it() {
     let fleet = Fleet::start(1).behind_proxies();
-    let locks = fleet
-        .builder()
-        .node_timeout(LONGEST_TIMEOUT)
-        .build()
-        .unwrap();
+    let locks = most_patient(&fleet);
     let (proxy, server) = (&fleet.proxies()[0], &fleet.servers()[0]);
     let call = update(&locks, 1, || proxy.set(Mode::Blackhole));
     tokio::time::timeout(DEADLINE, call).await.unwrap().unwrap();
@@ -101,11 +101,7 @@ async fn calls_on_one_key_are_never_busy() {
 async fn calls_wait_for_their_releases_if_these_fall_behind() {
     const CALLS: usize = 6000;
     let fleet = Fleet::start(1).behind_proxies();
-    let locks = fleet
-        .builder()
-        .node_timeout(LONGEST_TIMEOUT)
-        .build()
-        .unwrap();
+    let locks = most_patient(&fleet);
     let all_hold = tokio::sync::Barrier::new(CALLS);
     let call = |key| {
         let lock = locks.lock(key).ttl(TTL).release_in_background();

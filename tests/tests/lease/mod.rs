@@ -4,6 +4,7 @@ mod background;
 mod clocks;
 mod drop_order;
 mod hold_at_least;
+mod inside_others;
 mod pause;
 mod renewal;
 mod shutdown;
