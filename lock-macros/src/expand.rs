@@ -1,13 +1,14 @@
 //! Generates the guarded function.
 
 mod call;
+mod check;
+mod settings;
 
-use proc_macro2::{Ident, Span, TokenStream, TokenTree};
+use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote, quote_spanned};
 use syn::ext::IdentExt;
-use syn::spanned::Spanned;
 
-use crate::args::{Args, InvalidArgs, OnBusy, OnLost, Options, Time, Wait};
+use crate::args::{Args, OnBusy, Options};
 use crate::groups::with_visible_groups_before_body;
 use crate::item::{Braces, Form, Function, Future};
 use crate::params;
@@ -16,6 +17,8 @@ use crate::span::{generated_at, moved_to};
 use crate::unguarded::without_lock;
 
 use self::call::Call;
+use self::check::check;
+use self::settings::settings;
 
 /// Expands the attribute. After an error, the item is generated without its lock, so that the rest of the file still
 /// compiles.
@@ -35,102 +38,6 @@ pub(crate) fn attribute(arguments: &TokenStream, item: &TokenStream) -> TokenStr
             quote!(#errors #item)
         }
     }
-}
-
-fn check(arguments: &TokenStream, function: &Function) -> Result<(Args, Output), InvalidArgs> {
-    let signature = &function.signature;
-    let args = Args::parse(arguments.clone(), signature.fn_token.span);
-    let can_fail = args.as_ref().is_ok_and(|args| {
-        matches!(args.options.on_busy, OnBusy::Error) && args.options.on_error.is_none()
-    });
-    let output = Output::new(signature, &function.form, can_fail).and_then(|output| {
-        let remembers = args
-            .as_ref()
-            .is_ok_and(|args| args.options.remember.is_some());
-        if remembers && matches!(function.form, Form::Async) {
-            output.check_storable()?;
-        }
-        if args
-            .as_ref()
-            .is_ok_and(|args| args.options.transaction.is_some())
-        {
-            output.check_result()?;
-        }
-        Ok(output)
-    });
-    let lease = match &args {
-        Ok(args) => &args.options.lease,
-        Err(invalid) => &invalid.lease,
-    };
-    let lease = lease.as_ref().map_or(Ok(()), |lease| {
-        params::check_name(signature, lease, "lease")
-    });
-    let parameters = lease.and_then(|()| {
-        args.as_ref().map_or(Ok(()), |args| {
-            check_task(args, function)?;
-            check_no_return(args, function)?;
-            args.options.transaction.as_ref().map_or(Ok(()), |name| {
-                params::check_name(signature, name, "transaction")
-            })
-        })
-    });
-    match (args, output, parameters) {
-        (Ok(args), Ok(output), Ok(())) => Ok((args, output)),
-        (args, output, parameters) => Err(InvalidArgs::new(args, [output.err(), parameters.err()])),
-    }
-}
-
-/// Checks the parameters of a body that runs in a task of its own.
-fn check_task(args: &Args, function: &Function) -> syn::Result<()> {
-    // Statements before the future can make owned values for it.
-    let can_clone = matches!(&function.form, Form::Future(future) if !future.before.is_empty());
-    if can_clone || !args.options.finishes() {
-        return Ok(());
-    }
-    let argument = if args.options.on_cancel.is_some() {
-        "on_cancel = finish"
-    } else {
-        "remember"
-    };
-    params::check_owned(&function.signature, argument)
-}
-
-/// Finds `lease.point_of_no_return` in a function that cannot have a mark.
-fn check_no_return(args: &Args, function: &Function) -> syn::Result<()> {
-    fn find(lease: &Ident, tokens: TokenStream) -> Option<Ident> {
-        let trees: Vec<_> = tokens.into_iter().collect();
-        let here = trees.windows(3).find_map(|call| match call {
-            [
-                TokenTree::Ident(name),
-                TokenTree::Punct(_),
-                TokenTree::Ident(method),
-            ] if name == lease && method == "point_of_no_return" => Some(method.clone()),
-            _ => None,
-        });
-        here.or_else(|| {
-            trees.iter().find_map(|tree| match tree {
-                TokenTree::Group(group) => find(lease, group.stream()),
-                _ => None,
-            })
-        })
-    }
-    let options = &args.options;
-    let problem = match &options.remember {
-        None => {
-            "`point_of_no_return` needs `remember`, which says how long its mark lasts: add `remember = \"24h\"`"
-        }
-        Some(_) if !options.finishes() => {
-            "after `point_of_no_return`, the body has to reach its end: remove `on_cancel = stop`"
-        }
-        Some(_) => return Ok(()),
-    };
-    let call = options
-        .lease
-        .as_ref()
-        .and_then(|lease| find(lease, function.body.block().stream()));
-    call.map_or(Ok(()), |method| {
-        Err(syn::Error::new(method.span(), problem))
-    })
 }
 
 // A simplified example. The real output is in `tests/expansions`.
@@ -339,99 +246,6 @@ fn transaction_binding(name: &Ident) -> TokenStream {
     quote_spanned! {Span::mixed_site()=>
         let mut __lock_lent = __lock_connection;
         let #name = __lock_lent.connection();
-    }
-}
-
-/// Returns the calls that configure the request. Each has the position of its value, so that the compiler reports a
-/// wrong type there.
-fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
-    let options = &args.options;
-    let mut settings = TokenStream::new();
-    let mut set = |method: &str, position: Span, value: TokenStream| {
-        let span = generated_at(position);
-        let method = Ident::new(method, span);
-        settings.extend(quote_spanned!(span=> .#method(#value)));
-    };
-    set("ttl", args.ttl.span(), time(&args.ttl, krate));
-    for (method, value) in [("cron", &options.cron), ("zone", &options.zone)] {
-        if let Some(value) = value {
-            let borrowed = quote_spanned!(generated_at(value.span())=> &(#value));
-            set(method, value.span(), borrowed);
-        }
-    }
-    if let Some(catch_up) = &options.catch_up {
-        set("catch_up", catch_up.span(), time(catch_up, krate));
-    }
-    if let Some(every) = &options.every {
-        set("every", every.span(), time(every, krate));
-    }
-    if let Some(tick) = &options.tick {
-        set("tick", tick.span(), tick.to_token_stream());
-    }
-    if let Some(remember) = &options.remember {
-        set("remember", remember.span(), time(remember, krate));
-        if let Some(request) = &options.request {
-            set(
-                "request",
-                request.span(),
-                quote_spanned!(generated_at(request.span())=> &(#request)),
-            );
-        }
-        if !options.finishes() {
-            set("stop_on_cancel", remember.span(), TokenStream::new());
-        }
-    } else if options.finishes() {
-        set("finish_on_cancel", args.ttl.span(), TokenStream::new());
-    }
-    if (options.is_job() || options.remember.is_some())
-        && let Some(outline) = args.keys.outline()
-    {
-        set("template", args.ttl.span(), outline.to_token_stream());
-    }
-    match &options.wait {
-        Wait::OneAttempt => {}
-        Wait::AtMost(limit) => set("wait", limit.span(), time(limit, krate)),
-        Wait::Forever(position) => set("wait_forever", *position, TokenStream::new()),
-    }
-    if let OnLost::Continue(position) = options.on_lost {
-        let value = quote_spanned!(generated_at(position)=> #krate::OnLost::Continue);
-        set("on_lost", position, value);
-    }
-    if let Some(extend) = &options.extend {
-        set("extend", extend.span(), extend.to_token_stream());
-    }
-    if let Some(max_hold) = &options.max_hold {
-        set("max_hold", max_hold.span(), time(max_hold, krate));
-    }
-    if let Some(min_hold) = &options.hold_at_least {
-        set("hold_at_least", min_hold.span(), time(min_hold, krate));
-    }
-    if let Some(fenced) = &options.fenced {
-        set("fenced", fenced.span(), fenced.to_token_stream());
-    }
-    if let Some(position) = options.background {
-        set("release_in_background", position, TokenStream::new());
-    }
-    if let Some(permits) = &options.permits {
-        set("permits", permits.span(), permits.to_token_stream());
-    }
-    if let Some(manager) = &options.manager {
-        set(
-            "manager",
-            manager.span(),
-            quote_spanned!(generated_at(manager.span())=> &#manager),
-        );
-    }
-    settings
-}
-
-fn time(time: &Time, krate: &TokenStream) -> TokenStream {
-    match time {
-        Time::Known(known, span) => {
-            let millis = u64::try_from(known.as_millis()).unwrap_or(u64::MAX);
-            quote_spanned!(generated_at(*span)=> #krate::__private::Duration::from_millis(#millis))
-        }
-        Time::Expr(value) => value.to_token_stream(),
     }
 }
 

@@ -14,7 +14,6 @@ mod fencing;
 pub(crate) mod force_release;
 mod grant;
 mod lifecycle;
-mod refusal;
 mod release;
 mod renewal;
 mod replies;

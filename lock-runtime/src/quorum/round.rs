@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::grant::Grant;
-use super::refusal::{self, is_objection};
 use super::replies::{Count, Inbox, Reply, decide, stored_tokens};
 use super::rules::votes::Decision;
 use super::stored::record;
+use super::verdict::refusal::{self, is_objection};
 use super::verdict::{NotAcquired, done, lacks_record, verdict};
 use super::{Quorum, Wanted};
 use crate::error::LockError;

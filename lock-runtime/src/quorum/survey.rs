@@ -8,7 +8,8 @@ use futures_util::stream::FuturesUnordered;
 
 use super::replies::Reply;
 use super::rules::votes::Decision;
-use super::{Quorum, Wanted, refusal};
+use super::verdict::refusal;
+use super::{Quorum, Wanted};
 use crate::error::LockError;
 use crate::node::{Answer, LockOwner, Survey, Watch};
 

@@ -1,5 +1,7 @@
 //! How an attempt ends: the lock is acquired, the work is done already, or the call is refused.
 
+pub(super) mod refusal;
+
 use super::replies::{Reply, count, decide};
 use super::rules::votes::Decision;
 use super::stored::{record, result};

@@ -12,7 +12,6 @@ mod client;
 mod clock;
 mod coverage;
 mod jobs;
-mod marks;
 mod network;
 mod node;
 mod recorder;

@@ -8,10 +8,12 @@
 //! Each clearing allows one more result. The first three promises allow a node to lose its data if all other nodes have the
 //! result.
 
+pub(super) mod marks;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::marks::Marks;
+use self::marks::Marks;
 use super::scenario::{ALL_NODES_VOTE, Scenario};
 use crate::node::KeptResult;
 

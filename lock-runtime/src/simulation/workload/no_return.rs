@@ -9,9 +9,9 @@ use super::payments::{count, record};
 use crate::LockError;
 use crate::lease::Lease;
 use crate::simulation::coverage::Situation;
-use crate::simulation::marks::Passed;
 use crate::simulation::network::Shared;
 use crate::simulation::results::BodyId;
+use crate::simulation::results::marks::Passed;
 use crate::simulation::scenario::{ALL_NODES_VOTE, MAX_TTL};
 
 /// When a body asks for its mark, and how long it waits.

@@ -1,10 +1,10 @@
 //! The error of an attempt that did not get the lock, from the answers of the nodes.
 
-use super::replies::{Reply, count};
-use super::rules::votes::{Decision, majority};
-use super::{Quorum, Wanted};
 use crate::error::{LockError, Vote};
 use crate::node::{Answer, Lookup};
+use crate::quorum::replies::{Reply, count};
+use crate::quorum::rules::votes::{Decision, majority};
+use crate::quorum::{Quorum, Wanted};
 
 fn unreadable(wanted: &Wanted) -> &'static str {
     match wanted.lookup {
@@ -18,11 +18,11 @@ fn unreadable(wanted: &Wanted) -> &'static str {
 }
 
 /// Whether a node that works has refused this request. Other requests may succeed there.
-pub(super) fn is_objection(answer: &Answer) -> bool {
+pub(in crate::quorum) fn is_objection(answer: &Answer) -> bool {
     matches!(answer, Answer::Ahead(_) | Answer::Unreadable | Answer::Full)
 }
 
-pub(super) fn error(
+pub(in crate::quorum) fn error(
     quorum: &Quorum,
     wanted: &Wanted,
     decision: Decision,

@@ -7,34 +7,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::results::{BodyId, History};
-use super::scenario::Scenario;
+use super::{BodyId, History};
+use crate::simulation::scenario::Scenario;
 
 /// A body that got `Ok`.
 #[derive(Debug)]
-pub(super) struct Passed {
-    pub(super) body: BodyId,
-    pub(super) token: u64,
+pub(in crate::simulation) struct Passed {
+    pub(in crate::simulation) body: BodyId,
+    pub(in crate::simulation) token: u64,
 }
 
 /// What has happened to the marks of one key.
 #[derive(Debug, Default)]
-pub(super) struct Marks {
-    pub(super) passed: Vec<Passed>,
+pub(in crate::simulation) struct Marks {
+    pub(in crate::simulation) passed: Vec<Passed>,
     /// By token: the nodes that have stored the mark.
-    pub(super) stored: BTreeMap<u64, BTreeSet<usize>>,
+    pub(in crate::simulation) stored: BTreeMap<u64, BTreeSet<usize>>,
     /// The last token that had passed when an operator saw neither a result nor a doubt.
-    pub(super) hidden: Option<u64>,
+    pub(in crate::simulation) hidden: Option<u64>,
 }
 
 impl History {
-    pub(super) fn hidden_pass(&self) -> Option<String> {
+    pub(in crate::simulation) fn hidden_pass(&self) -> Option<String> {
         let token = self.marks.hidden?;
         (self.clearings.last() < Some(&token))
             .then(|| format!("has neither a result nor a doubt, but token {token} has passed"))
     }
 
-    pub(super) fn second_pass(&self, scenario: &Scenario) -> Option<String> {
+    pub(in crate::simulation) fn second_pass(&self, scenario: &Scenario) -> Option<String> {
         let passed = &self.marks.passed;
         let pair = passed.windows(2).find(|pair| {
             let tokens = pair[0].token..pair[1].token;

@@ -1,0 +1,107 @@
+//! Finds the mistakes that only show if the arguments and the function are read together.
+
+use proc_macro2::{Ident, TokenStream, TokenTree};
+
+use crate::args::{Args, InvalidArgs, OnBusy};
+use crate::item::{Form, Function};
+use crate::params;
+use crate::returns::Output;
+
+pub(super) fn check(
+    arguments: &TokenStream,
+    function: &Function,
+) -> Result<(Args, Output), InvalidArgs> {
+    let signature = &function.signature;
+    let args = Args::parse(arguments.clone(), signature.fn_token.span);
+    let can_fail = args.as_ref().is_ok_and(|args| {
+        matches!(args.options.on_busy, OnBusy::Error) && args.options.on_error.is_none()
+    });
+    let output = Output::new(signature, &function.form, can_fail).and_then(|output| {
+        let remembers = args
+            .as_ref()
+            .is_ok_and(|args| args.options.remember.is_some());
+        if remembers && matches!(function.form, Form::Async) {
+            output.check_storable()?;
+        }
+        if args
+            .as_ref()
+            .is_ok_and(|args| args.options.transaction.is_some())
+        {
+            output.check_result()?;
+        }
+        Ok(output)
+    });
+    let lease = match &args {
+        Ok(args) => &args.options.lease,
+        Err(invalid) => &invalid.lease,
+    };
+    let lease = lease.as_ref().map_or(Ok(()), |lease| {
+        params::check_name(signature, lease, "lease")
+    });
+    let parameters = lease.and_then(|()| {
+        args.as_ref().map_or(Ok(()), |args| {
+            check_task(args, function)?;
+            check_no_return(args, function)?;
+            args.options.transaction.as_ref().map_or(Ok(()), |name| {
+                params::check_name(signature, name, "transaction")
+            })
+        })
+    });
+    match (args, output, parameters) {
+        (Ok(args), Ok(output), Ok(())) => Ok((args, output)),
+        (args, output, parameters) => Err(InvalidArgs::new(args, [output.err(), parameters.err()])),
+    }
+}
+
+/// Checks the parameters of a body that runs in a task of its own.
+fn check_task(args: &Args, function: &Function) -> syn::Result<()> {
+    // Statements before the future can make owned values for it.
+    let can_clone = matches!(&function.form, Form::Future(future) if !future.before.is_empty());
+    if can_clone || !args.options.finishes() {
+        return Ok(());
+    }
+    let argument = if args.options.on_cancel.is_some() {
+        "on_cancel = finish"
+    } else {
+        "remember"
+    };
+    params::check_owned(&function.signature, argument)
+}
+
+/// Finds `lease.point_of_no_return` in a function that cannot have a mark.
+fn check_no_return(args: &Args, function: &Function) -> syn::Result<()> {
+    fn find(lease: &Ident, tokens: TokenStream) -> Option<Ident> {
+        let trees: Vec<_> = tokens.into_iter().collect();
+        let here = trees.windows(3).find_map(|call| match call {
+            [
+                TokenTree::Ident(name),
+                TokenTree::Punct(_),
+                TokenTree::Ident(method),
+            ] if name == lease && method == "point_of_no_return" => Some(method.clone()),
+            _ => None,
+        });
+        here.or_else(|| {
+            trees.iter().find_map(|tree| match tree {
+                TokenTree::Group(group) => find(lease, group.stream()),
+                _ => None,
+            })
+        })
+    }
+    let options = &args.options;
+    let problem = match &options.remember {
+        None => {
+            "`point_of_no_return` needs `remember`, which says how long its mark lasts: add `remember = \"24h\"`"
+        }
+        Some(_) if !options.finishes() => {
+            "after `point_of_no_return`, the body has to reach its end: remove `on_cancel = stop`"
+        }
+        Some(_) => return Ok(()),
+    };
+    let call = options
+        .lease
+        .as_ref()
+        .and_then(|lease| find(lease, function.body.block().stream()));
+    call.map_or(Ok(()), |method| {
+        Err(syn::Error::new(method.span(), problem))
+    })
+}
