@@ -21,6 +21,17 @@ fn assert_done(result: Result<(), LockError>) {
     assert!(error.is_already_done(), "{error}");
 }
 
+/// Returns when the server has the new time. A server does not read its clock for each command.
+async fn set_back(clock: &WallClock, server: &RedisServer, seconds: u32) {
+    clock.set(-i64::from(seconds));
+    eventually(DEADLINE, "the server has the earlier time", || {
+        let halfway = SystemTime::now() - Duration::from_secs(seconds.into()) / 2;
+        let (time, _): (u64, u64) = server.command(&["TIME"]);
+        SystemTime::UNIX_EPOCH + Duration::from_secs(time) < halfway
+    })
+    .await;
+}
+
 /// Two processes that share the servers.
 async fn assert_runs_once(one: &LockManager, other: &LockManager) {
     let every = |locks: &LockManager| {
@@ -202,7 +213,7 @@ async fn a_job_continues_after_the_clock_of_its_server_was_set_back() {
     let job = || locks.lock("job").ttl(TTL).every(HOUR).run(|_| async {});
     job().await.expect("a new period");
     assert_done(job().await);
-    clock.set(-7200);
+    set_back(&clock, &fleet.servers()[0], 7200).await;
     job().await.expect("the age of the last run is unknown");
     assert_done(job().await);
 }
@@ -225,7 +236,7 @@ async fn one_slow_clock_and_one_node_that_is_down_are_an_outage() {
     let server = RedisServer::options;
     let fleet = Fleet::of([server().clock(&clock), server(), server()]);
     let locks = fleet.ready_manager().await;
-    clock.set(-600);
+    set_back(&clock, &fleet.servers()[0], 600).await;
     fleet.servers()[1].kill();
     let error = run(&locks, SystemTime::now()).await.unwrap_err();
     assert!(error.is_outage(), "{error}");
