@@ -133,7 +133,7 @@ mod long {
     #[test]
     fn a_second_proposal_within_the_lease_admits_no_other_body() {
         let all = Protocol::new(&[(Call, 1), (Call, 2), (Again, 3), (Call, 4)]);
-        every_state(all.and_lasting_lease(), 500_000);
+        every_state(all.and_lasting_lease(), 13_000_000);
     }
 
     #[test]
