@@ -1,4 +1,4 @@
-//! `release = background` and `permits` inside `on_cancel = finish`, a job and a leader.
+//! `release = background` and `permits` inside another lock, `on_cancel = finish`, a job and a leader.
 
 use futures_util::future::{join_all, try_join_all};
 use lock_runtime::{LockError, LockManager, distributed_lock};
@@ -14,12 +14,13 @@ const TTL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
 enum Outer {
+    Lock,
     Finish,
     Job,
     Leader,
 }
 
-const ALL: [Outer; 3] = [Outer::Finish, Outer::Job, Outer::Leader];
+const ALL: [Outer; 4] = [Outer::Lock, Outer::Finish, Outer::Job, Outer::Leader];
 
 impl Outer {
     /// Returns when the body has begun.
@@ -35,6 +36,7 @@ impl Outer {
         };
         let lock = locks.lock("outer").ttl(TTL);
         let task = match self {
+            Self::Lock => tokio::spawn(lock.run(|_| body)),
             Self::Finish => tokio::spawn(lock.finish_on_cancel().run(|_| body)),
             Self::Job => tokio::spawn(lock.every(TTL).run(|_| body)),
             Self::Leader => {
