@@ -1,5 +1,7 @@
 //! A real PostgreSQL server, and a real `PgBouncer` in front of it.
 
+mod standby;
+
 use crate::child::ChildProcess;
 use crate::wait::{DEADLINE, eventually_blocking};
 use rustix::process::{Signal, geteuid};
@@ -48,13 +50,18 @@ pub struct Postgres {
 impl Postgres {
     /// Creates a database, starts its server, and waits until the server answers.
     pub fn start() -> Self {
+        Self::start_with(make_database)
+    }
+
+    /// `make` gets the directory of the programs, and the directory in which it has to create `data`.
+    fn start_with(make: impl FnOnce(&Path, &Path)) -> Self {
         let programs = programs();
         let directory = TempDir::with_prefix("lock-tests-").expect("a temporary directory");
         if geteuid().is_root() {
             chown(directory.path(), Some(UNPRIVILEGED), Some(UNPRIVILEGED))
                 .expect("root can change the owner");
         }
-        make_database(&programs, directory.path());
+        make(&programs, directory.path());
         let server = serve(&programs, directory.path());
         let mut postgres = Self {
             programs,
@@ -67,11 +74,26 @@ impl Postgres {
 
     /// Ends all processes of the server without a checkpoint, and waits until a new one has recovered the data.
     pub fn crash(&mut self) {
+        self.stop();
+        self.start_again();
+        assert!(self.log().contains("automatic recovery"));
+    }
+
+    /// Ends all processes of the server without a checkpoint.
+    pub fn stop(&mut self) {
         self.server.signal(Signal::QUIT);
         eventually_blocking(SET_UP_DEADLINE, "PostgreSQL ends", || self.server.exited());
+    }
+
+    /// Starts a server that was stopped, and waits until it answers.
+    pub fn start_again(&mut self) {
         self.server = serve(&self.programs, self.directory.path());
         self.until_it_answers();
-        assert!(log(self.directory.path()).contains("automatic recovery"));
+    }
+
+    /// Everything that the server has logged.
+    pub fn log(&self) -> String {
+        log(self.directory.path())
     }
 
     fn until_it_answers(&mut self) {
