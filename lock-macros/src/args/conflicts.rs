@@ -86,7 +86,7 @@ fn job_with(options: &Options, seen: &[Ident], other: &str) -> Option<Error> {
     let name = seen.iter().find(|name| *name == other)?;
     let problem = match other {
         "keys" => {
-            "a job works with one key: use `key` for the job, and lock the others in a function that it calls"
+            "a job works with one key: use `key` for the job, and lock the others with a second attribute below this one"
         }
         _ => "the schedule already keeps the job from running again: remove `hold_at_least`",
     };
@@ -115,7 +115,7 @@ fn remember_with(seen: &[Ident]) -> Option<Error> {
     seen.iter().find(|name| *name == "remember")?;
     seen.iter().find_map(|name| {
 let problem = match name.to_string().as_str() {
-"keys" => "`remember` works with one key: use `key` for the request, and lock the others in a function that it calls",
+"keys" => "`remember` works with one key: use `key` for the request, and lock the others with a second attribute below this one",
 "every" | "tick" | "cron" => "a job stores no result: remove `remember`, or remove the schedule and put the period into the key",
 "hold_at_least" => "`remember` already keeps the function from running again: remove `hold_at_least`",
 _ => return None, };
