@@ -188,7 +188,7 @@ fn guarded(args: &Args, function: &str, output: &Output, content: &GuardedBody<'
     let name = args.options.name.as_ref();
     let name = name.map_or_else(default_name, ToTokens::to_token_stream);
     let keys = args.keys.expand(&krate);
-    let settings = settings(args, &krate);
+    let settings = settings(args, &krate, &body.block().stream());
     let type_hint = output.type_hint(&krate);
     let lease = args.options.lease.as_ref();
     let lease = lease.map(|name| lease_binding(name, &krate));

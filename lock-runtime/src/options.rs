@@ -35,6 +35,9 @@ pub(crate) struct LockOptions {
     pub(crate) finishes: bool,
     /// The function runs in a transaction, and its result is only in the database.
     pub(crate) has_transaction: bool,
+    /// The body cannot reach its lease, so it has no point of no return.
+    pub(crate) hides_lease: bool,
+    pub(crate) body: Body,
     pub(crate) fenced: bool,
     /// The function returns when its release is queued.
     pub(crate) releases_in_background: bool,
@@ -48,6 +51,16 @@ pub(crate) struct LockOptions {
     pub(crate) cron: Option<Box<Result<Timetable, String>>>,
     pub(crate) origin: Origin,
     pub(crate) remember: Option<Box<Remembering>>,
+}
+
+/// What runs under a lock. With several attributes on one function, the body of each later one is the earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Body {
+    /// The code of the user.
+    Code,
+    Attributes,
+    /// One of the attributes has `transaction`.
+    Transaction,
 }
 
 /// The due times of a job. They are whole seconds. This is a trait, so that only one module needs the feature `cron`.
@@ -85,6 +98,12 @@ pub(crate) struct Remembering {
 /// Nodes count in milliseconds, and a timer may be early by a tenth.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
 
+/// The patience of `wait = forever`.
+const LONGEST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+
+/// The room for a fencing token on a node.
+const TOKEN_BYTES: usize = 256;
+
 /// A longer period is a mistake.
 const LONGEST_PERIOD: Duration = Duration::from_secs(366 * 24 * 3600);
 
@@ -112,6 +131,8 @@ impl LockOptions {
             on_lost: OnLost::Cancel,
             finishes: false,
             has_transaction: false,
+            hides_lease: false,
+            body: Body::Code,
             fenced: false,
             releases_in_background: false,
             permits: None,
@@ -140,11 +161,26 @@ impl LockOptions {
         self.cron.as_deref()?.as_ref().ok()
     }
 
+    /// Whether the nodes store a fencing token. A record, a result and a mark each have one.
+    pub(crate) fn needs_token(&self) -> bool {
+        let stores_nothing = self.has_transaction && self.hides_lease;
+        self.fenced || self.schedule.is_some() || self.remember.is_some() && !stores_nothing
+    }
+
+    /// How long a transaction waits for its turn, and then for its rows.
+    pub(crate) fn patience(&self) -> Duration {
+        let wait = self.wait.unwrap_or(LONGEST_PATIENCE);
+        wait.saturating_add(self.ttl).min(LONGEST_PATIENCE)
+    }
+
     /// What the nodes look for before they grant the lock.
     pub(crate) fn lookup(&self) -> Option<Lookup> {
         if self.remember.is_some() {
-            // The attempt knows how much room the nodes need.
-            let room = (!self.has_transaction).then_some(0);
+            let room = match (self.has_transaction, self.needs_token()) {
+                // The attempt knows how much room the nodes need.
+                (false, _) => Some(0),
+                (true, needs_token) => needs_token.then_some(TOKEN_BYTES),
+            };
             return Some(Lookup::Result(Recall::First { room }));
         }
         self.schedule.map(|schedule| Lookup::Job(schedule.job()))
@@ -172,7 +208,7 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
         let Remembering { life, request, .. } = self.remember.as_deref()?;
         if self.keys.len() > 1 {
             Some(
-                "`remember` works with one key; acquire the other locks inside the function"
+                "`remember` works with one key; acquire the other locks around this call"
                     .to_owned(),
             )
         } else if !self.hold_at_least.is_zero() {
@@ -258,7 +294,7 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
             )
         } else if self.is_job() && self.keys.len() > 1 {
             setting = "schedule";
-            "a job works with one key; use one lock for the job, and acquire the others inside"
+            "a job works with one key; use one lock for the job, and acquire the others around it"
                 .to_owned()
         } else if self.is_job() && !keep.is_zero() {
             setting = "hold_at_least";

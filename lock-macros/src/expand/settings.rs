@@ -1,6 +1,6 @@
 //! Turns the arguments into calls of the request's methods.
 
-use proc_macro2::{Ident, Span, TokenStream};
+use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 use syn::spanned::Spanned;
 
@@ -9,7 +9,7 @@ use crate::span::generated_at;
 
 /// Returns the calls that configure the request. Each has the position of its value, so that the compiler reports a
 /// wrong type there.
-pub(super) fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
+pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> TokenStream {
     let options = &args.options;
     let mut settings = TokenStream::new();
     let mut set = |method: &str, position: Span, value: TokenStream| {
@@ -41,6 +41,9 @@ pub(super) fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
                 request.span(),
                 quote_spanned!(generated_at(request.span())=> &(#request)),
             );
+        }
+        if options.transaction.is_some() && options.lease.is_none() {
+            set("without_lease", remember.span(), TokenStream::new());
         }
         if !options.finishes() {
             set("stop_on_cancel", remember.span(), TokenStream::new());
@@ -87,7 +90,31 @@ pub(super) fn settings(args: &Args, krate: &TokenStream) -> TokenStream {
             quote_spanned!(generated_at(manager.span())=> &#manager),
         );
     }
+    // Only an earlier attribute of the same function puts these names there.
+    if body
+        .clone()
+        .into_iter()
+        .any(|tree| is_name(&tree, "__lock_guard"))
+    {
+        let has_transaction = contains(body.clone(), "__lock_transaction");
+        set(
+            "around_attribute",
+            args.ttl.span(),
+            has_transaction.to_token_stream(),
+        );
+    }
     settings
+}
+
+fn is_name(tree: &TokenTree, name: &str) -> bool {
+    matches!(tree, TokenTree::Ident(ident) if ident == name)
+}
+
+fn contains(tokens: TokenStream, name: &str) -> bool {
+    tokens.into_iter().any(|tree| match tree {
+        TokenTree::Group(group) => contains(group.stream(), name),
+        tree => is_name(&tree, name),
+    })
 }
 
 fn time(time: &Time, krate: &TokenStream) -> TokenStream {

@@ -143,12 +143,11 @@ impl<'a> Attempts<'a> {
         permits: &[QueuePermit],
         strategy: Strategy,
     ) -> Result<PerKey<Grant>, NotAcquired> {
-        let LockOptions { ttl, fenced, .. } = *self.options;
-        let lookup = self.options.lookup();
+        let (ttl, lookup) = (self.options.ttl, self.options.lookup());
         let mut grants = PerKey::with_capacity(permits.len());
         for permit in permits {
             let tokens = match permits {
-                _ if !fenced && lookup.is_none() => 0,
+                _ if !self.options.needs_token() => 0,
                 [permit] if self.options.remember.is_none() => {
                     handover::tokens(ttl, permit.next_needs())
                 }

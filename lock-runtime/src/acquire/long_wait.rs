@@ -15,7 +15,7 @@ use crate::quorum::NotAcquired;
 use crate::runtime::Runtime;
 use crate::telemetry::CALL_LINES;
 
-const LONG: Duration = Duration::from_secs(10);
+pub(super) const LONG: Duration = Duration::from_secs(10);
 
 /// When a wait that begins now becomes long. `None`: it ends before that, or it is a job that stands by.
 fn due(options: &LockOptions, until: Until, now: Instant) -> Option<Instant> {

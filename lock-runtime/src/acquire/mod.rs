@@ -4,6 +4,7 @@
 //! next caller gets the permit.
 
 mod attempts;
+mod in_turn;
 mod long_wait;
 mod permits;
 mod release_watch;
@@ -14,6 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
+use futures_util::future::Either;
+
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
@@ -23,6 +27,9 @@ use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attemp
 use crate::telemetry::CallMetrics;
 
 use attempts::Attempts;
+use in_turn::Enclosed;
+
+type Grants = PerKey<(QueuePermit, Grant)>;
 
 /// What the calls of a manager share.
 #[derive(Debug)]
@@ -79,7 +86,15 @@ impl Acquirer {
                 None => Until::Forever,
             };
             let acquired = {
-                let work = pin!(self.acquire_until(&options, until, metrics, attempts));
+                let work = pin!(match Enclosed::of(&options) {
+                    Some(enclosed) => Either::Left(Box::pin(
+                        self.acquire_in_turn(enclosed, &options, until, metrics, attempts)
+                    )),
+                    None => Either::Right(
+                        self.acquire_until(&options, until, metrics, attempts)
+                            .map_ok(|grants| (grants, None))
+                    ),
+                });
                 let runtime = &self.quorum.runtime;
                 long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
             };
@@ -88,7 +103,7 @@ impl Acquirer {
                     "the thread or runtime of the lock manager has stopped, or has no timer";
                 Err(LockError::no_quorum(&options.first_key(), reason, Vec::new()).into())
             });
-            let grants = acquired.map_err(|error| {
+            let (grants, turn) = acquired.map_err(|error| {
                 let elapsed = self.quorum.runtime.now().saturating_duration_since(started);
                 match error {
                     done @ NotAcquired::Done(_) => done,
@@ -98,10 +113,13 @@ impl Acquirer {
             self.quorum.counters.acquired.add();
             let metrics = metrics.clone();
             let lease = Lease::new(&self.quorum, &self.renewers, options, metrics, grants);
+            if turn.is_some() {
+                lease.inner().replace_turn(turn);
+            }
             // If the runtime is ending, no task can renew the lock.
             match lease.inner().left() {
                 Ok(_) => Ok(lease),
-                Err(end) => Err(lease.unused_error(end).into()),
+                Err(end) => Err(lease.inner().unused_error(end).into()),
             }
         }
     }
@@ -112,7 +130,7 @@ impl Acquirer {
         until: Until,
         metrics: &CallMetrics,
         attempts: &mut u32,
-    ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
+    ) -> Result<Grants, NotAcquired> {
         if let Some(permits) = options.permits {
             let held = Box::pin(self.acquire_permit(options, permits, until, metrics, attempts));
             return Ok([held.await?].into());
@@ -207,7 +225,7 @@ impl Acquirer {
     /// Asks the nodes once, as another process would. Only a stored result ends the call.
     async fn look_for_result(&self, options: &LockOptions) -> Result<(), NotAcquired> {
         let wanted = Wanted {
-            tokens: 1,
+            tokens: options.needs_token().into(),
             lookup: options.lookup(),
             origin: options.origin,
             ..Wanted::new(&options.first_key(), options.ttl)

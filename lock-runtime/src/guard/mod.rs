@@ -15,10 +15,10 @@ use std::task::{Context, Poll, ready};
 
 use crate::error::{LockError, Redacted};
 use crate::jobs::call;
-use crate::lease::Lease;
 use crate::lease::current::{self, Running};
+use crate::lease::{Lease, LeaseInner};
 use crate::manager::LockRequest;
-use crate::options::{LockOptions, OnLost};
+use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
 use crate::quorum::expiry::End;
 use crate::telemetry::{CALL_LINES, CallSpan, Cancellation};
@@ -181,18 +181,10 @@ impl Guard {
             .into_iter()
             .flatten()
             .map(|Guarded(lease)| lease);
-        // After a point of no return, neither that lock nor one around it stops the body.
-        let all = enclosing.clone().chain([self.held()]);
-        let may_stop = all
-            .clone()
-            .rev()
-            .take_while(|lease| !lease.inner().is_past_no_return())
-            .count();
-        for lease in all.clone().skip(all.count() - may_stop) {
-            if let (OnLost::Cancel, Err(end)) =
-                (lease.inner().options.on_lost, lease.inner().left())
-            {
-                return Err(self.stopped(lease, end));
+        let held = self.held().inner();
+        for lock in enclosing.clone().chain([self.held()]) {
+            if let Some(end) = held.is_stopped_by(lock.inner()) {
+                return Err(self.stopped(lock.inner(), end));
             }
         }
         Ok((
@@ -213,15 +205,19 @@ impl Guard {
         let Some(Guarded(lease)) = &self.lease else {
             return Poll::Pending;
         };
-        if self.request.options.on_lost == OnLost::Continue || lease.inner().is_past_no_return() {
-            return Poll::Pending;
-        }
+        let lease = lease.inner();
         // In this order, no loss can be missed.
-        lease.inner().wake_at_end(cx);
-        match lease.inner().left() {
-            Ok(_) => Poll::Pending,
-            Err(end) => Poll::Ready(self.stopped(lease, end)),
+        lease.wake_at_end(cx);
+        match lease.is_stopped_by(lease) {
+            None => Poll::Pending,
+            Some(end) => Poll::Ready(self.stopped(lease, end)),
         }
+    }
+
+    /// From now on, the locks around this call know that it may commit. Fails if one of them has stopped the call before.
+    pub(crate) fn begin_commit(&self) -> Result<(), LockError> {
+        let stopped = self.held().inner().begin_commit();
+        stopped.map_or(Ok(()), |(lock, end)| Err(self.stopped(lock, end)))
     }
 
     /// The body is about to be dropped halfway.
@@ -236,9 +232,20 @@ impl Guard {
         self.cancelled = Some(Running::enter(lease));
     }
 
-    fn stopped(&self, lease: &Lease, end: End) -> LockError {
-        let error = lease.lost_error(end);
-        let name = lease.inner().options.name;
+    fn stopped(&self, lock: &LeaseInner, end: End) -> LockError {
+        let error = match lock.lost_error(end) {
+            LockError::Lost { key, reason, .. } if self.held().inner().awaits_commit() => {
+                let reason = format!(
+                    "the lock was lost while a function inside it was committing, because {reason}; look in the database before you repeat the work"
+                );
+                LockError::CommitUnknown {
+                    key,
+                    reason: reason.into(),
+                }
+            }
+            lost => lost,
+        };
+        let name = lock.options.name;
         if let Some(left_out) = CALL_LINES.may_log(name, "stopped") {
             tracing::error!(name, error = %Redacted(&error), left_out, "function stopped: its lock was lost");
         }
@@ -315,7 +322,7 @@ impl Guarded {
     fn new(lease: Lease) -> Result<Self, LockError> {
         match lease.inner().guard() {
             Ok(()) => Ok(Self::join(Arc::new(lease))),
-            Err(end) => Err(lease.unused_error(end)),
+            Err(end) => Err(lease.inner().unused_error(end)),
         }
     }
 }

@@ -168,6 +168,7 @@ impl Lead {
                         .await?;
                 }
                 LockError::Lost { .. }
+                | LockError::CommitUnknown { .. }
                 | LockError::NoQuorum { .. }
                 | LockError::Overloaded { .. } => {
                     manager

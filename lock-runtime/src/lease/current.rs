@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use super::Lease;
+use super::{Lease, LeaseInner};
 
 thread_local! {
     /// The innermost function is the last one.
@@ -45,5 +45,10 @@ pub(crate) fn all() -> Vec<Arc<Lease>> {
 /// The innermost lease that matches.
 pub(crate) fn find(matches: impl FnMut(&&Arc<Lease>) -> bool) -> Option<Arc<Lease>> {
     let found = CURRENT.try_with(|leases| leases.borrow().iter().rev().find(matches).cloned());
+    found.ok().flatten()
+}
+
+pub(crate) fn innermost() -> Option<Arc<LeaseInner>> {
+    let found = CURRENT.try_with(|leases| leases.borrow().last().map(|lease| lease.shared()));
     found.ok().flatten()
 }

@@ -3,14 +3,15 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use futures_util::{StreamExt, stream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
+use super::nesting::{Nesting, TransactionTurn};
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use crate::error::{Listed, LockError, NodeVote};
@@ -49,9 +50,7 @@ pub(crate) struct LeaseInner {
     /// The task of the function.
     function: AtomicWaker,
     ended: Notify,
-    /// The transactions inside its function take turns.
-    transactions: OnceLock<Arc<Semaphore>>,
-    pub(crate) turns_taken: AtomicUsize,
+    pub(super) nesting: Nesting,
     pub(super) no_return: NoReturn,
 }
 
@@ -65,6 +64,8 @@ struct State {
     /// The answers to the last renewal, if it failed.
     failed_renewal: Vec<NodeVote>,
     releaser: Option<Releaser>,
+    /// It ends after the release, so the next transaction finds the lock free.
+    turn: Option<TransactionTurn>,
 }
 
 impl fmt::Debug for State {
@@ -120,8 +121,7 @@ impl LeaseInner {
             is_stopped: AtomicBool::new(false),
             function: AtomicWaker::new(),
             ended: Notify::new(),
-            transactions: OnceLock::new(),
-            turns_taken: AtomicUsize::new(0),
+            nesting: Nesting::here(),
             no_return: NoReturn::default(),
         });
         let renewal = inner.next_look(inner.options.ttl / 3);
@@ -215,11 +215,9 @@ impl LeaseInner {
             .map(|key| key.prefixed(&self.quorum.prefix))
     }
 
-    pub(crate) fn transactions(&self) -> Arc<Semaphore> {
-        Arc::clone(
-            self.transactions
-                .get_or_init(|| Arc::new(Semaphore::new(1))),
-        )
+    /// Keeps this turn until the release. Returns the one that it had.
+    pub(crate) fn replace_turn(&self, turn: Option<TransactionTurn>) -> Option<TransactionTurn> {
+        std::mem::replace(&mut self.state().turn, turn)
     }
 
     /// The marks of its key, until the lock is released.

@@ -2,6 +2,7 @@
 
 pub(crate) mod current;
 mod inner;
+mod nesting;
 mod no_return;
 mod pacing;
 mod renewer;
@@ -19,6 +20,7 @@ use crate::quorum::{Grant, Quorum, Unconfirmed};
 use crate::telemetry::{CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
+pub(crate) use nesting::TransactionTurn;
 pub(crate) use renewer::Renewers;
 
 /// A held lock, or several that were acquired together.
@@ -121,7 +123,7 @@ impl Lease {
         let renewal = async move { inner.renew().await };
         let is_renewed = self.0.quorum.runtime.run_to_end(renewal).await;
         match self.0.left() {
-            Err(end) => Err(self.lost_error(end)),
+            Err(end) => Err(self.0.lost_error(end)),
             Ok(_) if is_renewed == Some(true) => Ok(()),
             Ok(_) => {
                 let reason =
@@ -184,7 +186,9 @@ impl Lease {
         }
         result
     }
+}
 
+impl LeaseInner {
     /// The error of a function that has lost its lock.
     pub(crate) fn lost_error(&self, end: End) -> LockError {
         let reason = match end {
@@ -198,12 +202,12 @@ impl Lease {
             End::Lost(Loss::ShutDown) => "the lock manager was shut down",
         };
         let votes = match end {
-            End::Lost(Loss::Expired) => self.0.failed_renewal(),
+            End::Lost(Loss::Expired) => self.failed_renewal(),
             End::Released | End::Lost(_) => Vec::new(),
         };
         LockError::Lost {
-            key: self.0.options.first_key(),
-            elapsed: self.0.age(),
+            key: self.options.first_key(),
+            elapsed: self.age(),
             reason: reason.into(),
             votes,
         }
@@ -213,7 +217,7 @@ impl Lease {
     pub(crate) fn unused_error(&self, end: End) -> LockError {
         match end {
             End::Lost(Loss::ShutDown) => {
-                LockError::shutting_down(&self.0.options.first_key()).with_elapsed(self.0.age())
+                LockError::shutting_down(&self.options.first_key()).with_elapsed(self.age())
             }
             _ => self.lost_error(end),
         }
@@ -223,6 +227,7 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         drop(self.0.release());
+        self.0.returned();
     }
 }
 

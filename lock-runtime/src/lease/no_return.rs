@@ -18,7 +18,8 @@ pub(crate) struct NoReturn {
 
 impl Lease {
     /// Call this just before a step that must not be repeated, such as a charge at a provider that does not detect repeats. For the
-    /// time of `remember`, only one function with this key gets `Ok`. From then on, a lost lock no longer stops that function.
+    /// time of `remember`, only one function with this key gets `Ok`. Until that function returns, no lock that it has
+    /// at this point stops it.
     ///
     /// It stores a mark on the nodes. A stored result deletes the mark, but an `Err` or a crash leaves it. So return a definite
     /// refusal, such as a declined card, as `Ok`.
@@ -68,7 +69,7 @@ impl Lease {
                     .into();
             return Err(LockError::InvalidCall { key, reason });
         };
-        let check_lease = || inner.left().map(drop).map_err(|end| self.lost_error(end));
+        let check_lease = || inner.left().map(drop).map_err(|end| inner.lost_error(end));
         check_lease()?;
         let is_first = !inner.no_return.has_asked.swap(true, Ordering::AcqRel);
         let Some(marks) = inner.marks().filter(|_| is_first) else {
@@ -76,10 +77,12 @@ impl Lease {
             return Err(LockError::no_quorum(&key, reason, Vec::new()));
         };
         let marked = marks.store(remember.life, check_lease).await;
-        if let Err(LockError::InDoubt { .. }) = marked {
-            inner.report_doubt(
+        match marked {
+            Ok(()) => inner.pass_point(),
+            Err(LockError::InDoubt { .. }) => inner.report_doubt(
                 "an earlier call has passed its point of no return, and has no result",
-            );
+            ),
+            Err(_) => {}
         }
         marked
     }
@@ -89,15 +92,6 @@ impl LeaseInner {
     /// Whether the nodes may have a mark for its key.
     pub(crate) fn has_asked_for_mark(&self) -> bool {
         self.no_return.has_asked.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn is_past_no_return(&self) -> bool {
-        let outcome = self
-            .no_return
-            .outcome
-            .get()
-            .and_then(|outcome| outcome.get());
-        outcome.is_some_and(Result::is_ok)
     }
 
     pub(super) fn report_doubt(&self, reason: &'static str) {

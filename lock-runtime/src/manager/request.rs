@@ -11,7 +11,7 @@ use super::ManagerInner;
 use crate::error::{LockError, Redacted};
 use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, current};
-use crate::options::{LockOptions, OnLost};
+use crate::options::{Body, LockOptions, OnLost};
 use crate::quorum::{NotAcquired, Origin, Schedule};
 use crate::telemetry::{self, CALL_LINES, CallMetrics, OUTAGE_LINES};
 
@@ -109,6 +109,24 @@ impl<R> LockRequest<R> {
         if let Some(remember) = &mut self.options.remember {
             remember.template = Some(template);
         }
+        self
+    }
+
+    /// For the attribute: it has no argument `lease`.
+    #[doc(hidden)]
+    pub fn without_lease(mut self) -> Self {
+        self.options.hides_lease = true;
+        self
+    }
+
+    /// For the attribute: its body is an earlier attribute of the same function.
+    #[doc(hidden)]
+    pub fn around_attribute(mut self, has_transaction: bool) -> Self {
+        self.options.body = if has_transaction {
+            Body::Transaction
+        } else {
+            Body::Attributes
+        };
         self
     }
 

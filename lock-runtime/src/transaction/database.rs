@@ -33,6 +33,7 @@ pub trait Session: Send + 'static {
     fn connection(&mut self) -> &mut Self::Connection;
 
     /// Runs one statement to its end, and returns the first column of its first row. All parameters and columns are bytes.
+    /// `$1`, `$2` and so on first appear in this order.
     fn query(
         &mut self,
         sql: &'static str,
@@ -50,6 +51,31 @@ pub trait Session: Send + 'static {
 
     /// Rolls the transaction back.
     fn rollback(&mut self) -> impl Future<Output = Result<(), DatabaseError>> + Send;
+
+    /// Runs a text of the form `one statement; COMMIT; BEGIN …`, so another transaction is open afterwards.
+    ///
+    /// The default needs three round trips. Send the text as it is if the driver permits that.
+    fn commit_and_begin(
+        &mut self,
+        sql: &'static str,
+    ) -> impl Future<Output = Result<(), DatabaseError>> + Send {
+        async move {
+            let Some((last, begin)) = sql.split_once("; COMMIT; ") else {
+                return Err(DatabaseError::new(
+                    Some("42601"),
+                    "the text has no `COMMIT`",
+                ));
+            };
+            self.query(last, &[]).await?;
+            self.commit().await?;
+            self.begin(begin).await
+        }
+    }
+
+    /// The connection is silent, or its server has become read-only. So it should be closed when this session is dropped.
+    ///
+    /// The default does nothing. That is enough for a session that closes its connection if it is dropped in a transaction.
+    fn discard(&mut self) {}
 }
 
 #[diagnostic::do_not_recommend]

@@ -2,40 +2,25 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
-use super::failure::{self, Step, explain, refused, within};
+use super::Session;
+use super::failure::{self, FIX_SETTINGS, Step, explain, refused};
+use super::limits::{answered, limited};
 use super::receipt::{self, Receipt};
-use super::table::ENDED;
-use super::{DatabaseError, Session};
+use super::rows::{NotOurs, Rows};
 use crate::error::LockError;
 use crate::guard::Guard;
 use crate::lease::LeaseInner;
 use crate::telemetry::{Loss, ResultOutcome};
-use crate::token::LockOwner;
-
-/// The last statement, the commit and a rollback each have one TTL, and at least this time.
-const SHORTEST_LIMIT: Duration = Duration::from_secs(10);
-
-/// The rows that a call has claimed.
-#[derive(Debug)]
-pub(super) struct Claim {
-    /// In order, with their prefix.
-    pub(super) keys: Vec<Arc<str>>,
-    /// The key that gets the receipt.
-    pub(super) own: Arc<str>,
-    pub(super) owner: LockOwner,
-    pub(super) _turns: Vec<OwnedSemaphorePermit>,
-}
 
 /// An open transaction. If it is dropped, its session rolls back.
 #[derive(Debug)]
 pub struct Transaction<S> {
-    claim: Claim,
+    rows: Rows,
     session: oneshot::Receiver<S>,
 }
 
@@ -61,11 +46,11 @@ impl<S> Drop for Lent<S> {
 }
 
 impl<S: Session> Transaction<S> {
-    pub(super) fn new(session: S, claim: Claim) -> (Self, Lent<S>) {
+    pub(super) fn new(session: S, rows: Rows) -> (Self, Lent<S>) {
         let (sender, receiver) = oneshot::channel();
         (
             Self {
-                claim,
+                rows,
                 session: receiver,
             },
             Lent(Some((session, sender))),
@@ -98,6 +83,10 @@ impl<S: Session> Transaction<S> {
             let body = pin!(body);
             guard.run(body).await
         };
+        let outcome = match outcome {
+            Ok(Ok(value)) => guard.begin_commit().map(|()| Ok(value)),
+            other => other,
+        };
         let ending = match &outcome {
             Ok(Ok(value)) => {
                 let result = receipt.of(value, &guard);
@@ -120,7 +109,7 @@ impl<S: Session> Transaction<S> {
     fn roll_back(mut self, guard: Guard) -> BoxFuture<'static, Result<(), LockError>> {
         Box::pin(async move {
             if let Ok(mut session) = self.session.try_recv() {
-                drop(limited(guard.held().inner(), session.rollback()).await);
+                roll_back(guard.held().inner(), &mut session).await;
             }
             guard.ended(false);
             guard.finish().await;
@@ -181,18 +170,7 @@ impl<S: Session> Transaction<S> {
             ));
         };
         let ended = match result {
-            Ok(result) => match limited(
-                lease,
-                self.claim.replace_owners(&mut session, lease, result),
-            )
-            .await
-            {
-                Ok(true) => limited(lease, session.commit())
-                    .await
-                    .map_err(|error| explain(key(), Step::Commit, &error)),
-                Ok(false) => Err(lost(lease)),
-                Err(error) => Err(explain(key(), Step::End, &error)),
-            },
+            Ok(result) => self.write_and_commit(&mut session, lease, result).await,
             Err(reason) => Err(refused(
                 key(),
                 format!("its result cannot be stored: {reason}").into(),
@@ -200,53 +178,52 @@ impl<S: Session> Transaction<S> {
         };
         // After a timeout, a rollback would wait as long again. The session rolls back when it is dropped.
         if let Err(LockError::Lost { .. } | LockError::TransactionRefused { .. }) = ended {
-            drop(limited(lease, session.rollback()).await);
+            roll_back(lease, &mut session).await;
         }
         ended
     }
-}
 
-impl Claim {
-    /// Writes the receipt. Returns false if a row has another owner, or is missing.
-    async fn replace_owners(
-        &self,
-        session: &mut impl Session,
+    async fn write_and_commit(
+        &mut self,
+        session: &mut S,
         lease: &LeaseInner,
         result: Option<Vec<u8>>,
-    ) -> Result<bool, DatabaseError> {
-        let (receipt, life) = receipt::write(&lease.options, &self.owner.0, result);
-        let (end, life) = (
-            session.dialect().statements().end,
-            life.as_millis().to_string(),
-        );
-        for key in &self.keys {
-            let (receipt, life): (&[u8], _) = if *key == self.own {
-                (&receipt, &*life)
-            } else {
-                (b"", "0")
-            };
-            let parameters = [key.as_bytes(), &self.owner.0, receipt, life.as_bytes()];
-            if session.query(end, &parameters).await?.as_deref() != Some(ENDED) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+    ) -> Result<(), LockError> {
+        let failed = |step, error| explain(lease.options.first_key(), step, &error);
+        let (receipt, life) = receipt::write(&lease.options, self.rows.owner(), result);
+        let ended = limited(lease, self.rows.end(session, &receipt, life.as_millis())).await;
+        let ended = answered(ended, session).map_err(|error| failed(Step::End, error))?;
+        ended.map_err(|cause| not_ours(lease, cause))?;
+        let committed = limited(lease, session.commit()).await;
+        answered(committed, session).map_err(|error| failed(Step::Commit, error))
     }
 }
 
-async fn limited<T>(
-    lease: &LeaseInner,
-    work: impl Future<Output = Result<T, DatabaseError>>,
-) -> Result<T, DatabaseError> {
-    within(&lease.quorum, lease.options.ttl.max(SHORTEST_LIMIT), work).await
+async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
+    let rolled_back = limited(lease, session.rollback()).await;
+    drop(answered(rolled_back, session));
 }
 
-fn lost(lease: &LeaseInner) -> LockError {
-    lease.lose(Loss::Taken);
+fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
+    let key = lease.options.first_key();
+    let reason = match cause {
+        NotOurs::OtherTable => {
+            let cause = "`lock_claims_v1` is now another table than at the claim";
+            return refused(key, format!("{cause}; {FIX_SETTINGS}").into());
+        }
+        NotOurs::Ended => {
+            "its transaction has ended early, or its settings were reset, so a part of its work may be committed; \
+             return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`"
+        }
+        NotOurs::Claimed => {
+            lease.lose(Loss::Taken);
+            "a later call has claimed it in the database, or its row was deleted, so it was rolled back"
+        }
+    };
     LockError::Lost {
-        key: lease.options.first_key(),
+        key,
         elapsed: lease.age(),
-        reason: "a later call has claimed it in the database, so it was rolled back, unless the function had ended its transaction itself".into(),
+        reason: reason.into(),
         votes: Vec::new(),
     }
 }

@@ -1,16 +1,8 @@
 //! What an error of the database means for a call.
 
-use std::future::pending;
-use std::pin::pin;
-use std::time::Duration;
-
-use futures_util::future::{Either, select};
-use tokio::time::sleep;
-
 use super::DatabaseError;
 use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
-use crate::quorum::Quorum;
 use crate::telemetry::CALL_LINES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +18,8 @@ pub(super) enum Cause {
     /// The user, its password or the name of the database is wrong.
     NoLogin,
     ReadOnly,
+    /// A pooler has moved the session to another connection of the server.
+    OtherStatements,
     /// An earlier statement of the transaction has failed.
     Aborted,
     /// The database has refused this statement for another reason.
@@ -54,6 +48,7 @@ impl Cause {
             "42501" => Self::NoPermission,
             "28000" | "28P01" | "3D000" => Self::NoLogin,
             "25006" => Self::ReadOnly,
+            "42P05" | "26000" => Self::OtherStatements,
             "25P02" => Self::Aborted,
             "25P03" | "25P04" | "40003" => Self::Down,
             _ if matches!(code.get(..2), Some("08" | "53" | "57" | "58" | "XX")) => Self::Down,
@@ -71,19 +66,41 @@ pub(super) enum Step {
 }
 
 pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockError {
-    let fix = |fix: &str| format!("{error}; {fix}").into();
-    match (Cause::of(error), step) {
-        (Cause::Down, Step::Begin) => LockError::DatabaseDown { key, reason: fix("check that the database runs, and that its pool has a free connection") },
-        (Cause::ReadOnly, Step::Begin) => LockError::DatabaseDown { key, reason: fix("connect to the primary, with a user that may write") },
-        (Cause::Down, Step::Commit) => LockError::CommitUnknown { key, reason: fix("look in the database before you repeat the work") },
-        (Cause::Down | Cause::Contention | Cause::Locked, _) => LockError::RolledBack { key, reason: fix("call the function again") },
-        (Cause::NoTable | Cause::NoPermission, Step::End) => refused(key, fix("if the function changes its `search_path` or its role, restore that before it returns")),
-        (Cause::NoLogin, _) => refused(key, fix("check the URL of the pool")),
-        (Cause::NoTable, _) => refused(key, fix("call `transaction::create_table` at startup, or put `transaction::CREATE_TABLE` into a migration")),
-        (Cause::NoPermission, _) => refused(key, fix("run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user")),
-        (Cause::Aborted, _) => refused(key, "the function has ignored a failed statement; return its error, or run it in a savepoint".into()),
-        (Cause::ReadOnly | Cause::Refused, _) => refused(key, error.to_string().into()),
-    }
+    let down = |key, reason| LockError::DatabaseDown { key, reason };
+    let unknown = |key, reason| LockError::CommitUnknown { key, reason };
+    let rolled_back = |key, reason| LockError::RolledBack { key, reason };
+    let (kind, fix): (fn(_, _) -> _, _) = match (Cause::of(error), step) {
+        (Cause::Down | Cause::Aborted, Step::Begin) => (down, FIX_DOWN),
+        (Cause::ReadOnly, Step::Begin) => (down, FIX_READ_ONLY),
+        (Cause::Down, Step::Commit) => (unknown, FIX_UNKNOWN),
+        (Cause::Down | Cause::Contention | Cause::Locked, _) => {
+            (rolled_back, "call the function again")
+        }
+        (Cause::NoTable | Cause::NoPermission, Step::End) => (refused, FIX_SETTINGS),
+        (Cause::NoLogin, _) => (refused, "check the URL of the pool"),
+        (Cause::NoTable, _) => (refused, FIX_TABLE),
+        (Cause::NoPermission, _) => (refused, FIX_GRANT),
+        (Cause::OtherStatements, _) => (refused, FIX_POOLER),
+        (Cause::Aborted, _) => return refused(key, IGNORED_FAILURE.into()),
+        (Cause::ReadOnly | Cause::Refused, _) => return refused(key, error.to_string().into()),
+    };
+    kind(key, format!("{error}; {fix}").into())
+}
+
+const FIX_DOWN: &str = "check that the database runs, and that its pool has a free connection";
+const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";
+const FIX_UNKNOWN: &str = "look in the database before you repeat the work";
+pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`, its role or a setting of a row-level policy, restore that before it returns";
+const FIX_TABLE: &str = "call `transaction::create_table` at startup, or put `transaction::CREATE_TABLE` into a migration";
+const FIX_GRANT: &str =
+    "run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user";
+const FIX_POOLER: &str = "behind a pooler without prepared statements, such as PgBouncer, write `database = unprepared(&pool)`";
+const IGNORED_FAILURE: &str =
+    "the function has ignored a failed statement; return its error, or run it in a savepoint";
+
+pub(super) fn lacks_policy(key: LockKey, error: &DatabaseError) -> LockError {
+    let fix = "the table has row-level security, so run `CREATE POLICY service ON lock_claims_v1 TO <user> USING (true)`";
+    refused(key, format!("{error}; {fix}").into())
 }
 
 pub(super) fn refused(key: LockKey, reason: std::sync::Arc<str>) -> LockError {
@@ -101,27 +118,5 @@ pub(super) fn log(name: &'static str, error: &LockError) {
     };
     if let Some(left_out) = CALL_LINES.may_log(name, event) {
         tracing::error!(name, error = %Redacted(error), left_out, "transaction failed");
-    }
-}
-
-/// Limits the time of the work. Only the timer runs on the thread of the manager, because a driver needs the runtime of its caller.
-pub(super) async fn within<T>(
-    quorum: &Quorum,
-    time: Duration,
-    work: impl Future<Output = Result<T, DatabaseError>>,
-) -> Result<T, DatabaseError> {
-    let timer = async {
-        if quorum
-            .runtime
-            .run(pin!(async { sleep(time).await }))
-            .await
-            .is_none()
-        {
-            pending::<()>().await;
-        }
-    };
-    match select(pin!(work), pin!(timer)).await {
-        Either::Left((result, _)) => result,
-        Either::Right(_) => Err(DatabaseError::new(None, format!("no answer in {time:.0?}"))),
     }
 }

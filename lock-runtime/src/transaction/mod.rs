@@ -8,19 +8,24 @@
 //! # The rule
 //!
 //! The table has one row for each key. After a call has got its lock, it *claims* that row with a random owner. The same statement
-//! returns the *receipt* of work that is done. The last statement of the transaction replaces the owner, but only if it is still
-//! that of the call. So the last claim wins, and no clock decides.
+//! returns the *receipt* of work that is done. In that case, the call commits its claim before it returns the stored answer, so the
+//! answer is as durable as a new commit. Otherwise, the body runs in a transaction. The last statement of that transaction replaces the
+//! owner, but only if it is still that of the call. So the last claim wins, and no clock decides.
 
 mod begin;
+mod claim;
 mod database;
 mod end;
 mod failure;
+mod limits;
 mod receipt;
 #[cfg(feature = "remember")]
 mod remembered;
 mod request;
+mod rows;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
 mod sqlx;
+mod statements;
 mod table;
 
 pub use database::{Database, DatabaseError, Dialect, Isolation, Session};

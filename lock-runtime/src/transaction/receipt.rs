@@ -43,6 +43,11 @@ fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
     Some((schedule.job().tick, schedule.job().life))
 }
 
+/// Whether a commit of this call leaves a receipt.
+pub(super) fn is_written(options: &LockOptions) -> bool {
+    tick(options).is_some() || options.remember.is_some()
+}
+
 /// The receipt of a call, and its life. Without a receipt, the one in the row stays.
 pub(super) fn write(
     options: &LockOptions,
@@ -65,7 +70,7 @@ pub(super) fn of_result(request: Option<&[u8]>, json: &[u8]) -> Vec<u8> {
 /// Reads the answer to the claim of the call's own key.
 pub(super) fn read(options: &LockOptions, answer: &[u8]) -> Result<Option<Done>, LockError> {
     let tick = tick(options).map(|(tick, _)| tick);
-    if answer == b"-" || tick.is_none() && options.remember.is_none() {
+    if answer == b"-" || !is_written(options) {
         return Ok(None);
     }
     match (parse(answer), tick) {

@@ -4,7 +4,9 @@ use futures_util::future::{BoxFuture, join};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::begin::{Claimed, Open};
+use super::begin::Open;
+use super::claim::Claimed;
+use super::end::Transaction;
 use super::receipt::{self, Done, Receipt};
 use super::{Database, Isolation};
 use crate::error::LockError;
@@ -36,7 +38,9 @@ impl Guard {
         }
         let claim: BoxFuture<'_, _> = Box::pin(self.claim(database, isolation));
         let content = match claim.await? {
-            Claimed::Open(open) => return Ok(Begun::Open(open)),
+            Claimed::Open(session, rows) => {
+                return Ok(Begun::Open(Transaction::new(session, rows)));
+            }
             Claimed::Done(Done::Result(content)) => content,
             Claimed::Done(Done::Run(_)) => unreachable!("only a job reads a run"),
         };

@@ -7,7 +7,7 @@
 pub struct Unprepared<'a, P>(&'a P);
 
 /// For a pool behind a pooler that has no prepared statements, such as `PgBouncer` before 1.21 in transaction mode:
-/// `database = unprepared(&pool)`. It costs four more round trips. Your own queries need `.persistent(false)`.
+/// `database = unprepared(&pool)`. It costs two more round trips. Your own queries need `.persistent(false)`.
 ///
 /// Needs the feature `sqlx-08` or `sqlx-09`.
 pub fn unprepared<P>(pool: &P) -> Unprepared<'_, P> {
@@ -18,16 +18,21 @@ pub fn unprepared<P>(pool: &P) -> Unprepared<'_, P> {
 enum State {
     Idle,
     Open,
-    /// The driver may not know of the transaction, so it could not roll back. The connection is closed.
-    Unknown,
+    /// sqlx 0.8 does not know of a transaction whose `BEGIN` was cancelled or has failed halfway.
+    Beginning,
+    /// The connection is closed.
+    Discarded,
 }
+
+/// How long the rollback of a dropped session may take. After that, its connection counts as silent.
+const CLEAN_UP: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// `$statement` converts the text of `BEGIN`. `$arguments` is the bound for the arguments of a query.
 macro_rules! implement {
     ($sqlx:ident, $statement:expr, $($arguments:tt)+) => {
         use $sqlx::arguments::IntoArguments;
         use $sqlx::column::ColumnIndex;
-        use $sqlx::connection::ConnectOptions;
+        use $sqlx::connection::{ConnectOptions, Connection};
         use $sqlx::database::{Database as Driver, HasStatementCache};
         use $sqlx::decode::Decode;
         use $sqlx::encode::Encode;
@@ -39,12 +44,16 @@ macro_rules! implement {
         use $sqlx::types::Type;
         use futures_util::future::BoxFuture;
 
-        use super::{State, Unprepared};
+        use super::{CLEAN_UP, State, Unprepared};
+        use crate::transaction::limits::in_two_waits;
         use crate::transaction::{Database, DatabaseError, Dialect, Session};
 
         /// A driver whose statements can take and return bytes.
         pub trait Bytes: Driver {
             fn fetch<'a>(connection: &'a mut Self::Connection, sql: &'static str, parameters: &[&[u8]], is_prepared: bool) -> BoxFuture<'a, Result<Vec<Vec<u8>>, Error>>;
+
+            /// Sends a text that can have several statements.
+            fn send<'a>(connection: &'a mut Self::Connection, sql: &'static str) -> BoxFuture<'a, Result<Self::QueryResult, Error>>;
         }
 
         impl<DB: Driver + HasStatementCache> Bytes for DB
@@ -61,18 +70,67 @@ macro_rules! implement {
                 }
                 Box::pin(query.fetch_all(connection))
             }
+
+            fn send<'a>(connection: &'a mut Self::Connection, sql: &'static str) -> BoxFuture<'a, Result<Self::QueryResult, Error>> {
+                connection.execute(sql)
+            }
         }
 
-        pub struct Pooled<DB: Driver> {
+        /// A connection that only returns to its pool if it is in no transaction.
+        struct Taken<DB: Bytes> {
             connection: PoolConnection<DB>,
-            dialect: Dialect,
-            is_prepared: bool,
             state: State,
         }
 
-        impl<DB: Driver> std::fmt::Debug for Pooled<DB> {
+        impl<DB: Bytes> Taken<DB> {
+            fn depth(&self) -> usize {
+                DB::TransactionManager::get_transaction_depth(&self.connection)
+            }
+
+            async fn clean_up(&mut self, dialect: Dialect) -> Result<(), Error> {
+                // After a cancelled commit, the driver for SQLite expects this call, and would otherwise skip a later one.
+                DB::TransactionManager::start_rollback(&mut self.connection);
+                // The first answer can be the error of a statement that was cancelled.
+                if self.connection.ping().await.is_err() {
+                    self.connection.ping().await?;
+                }
+                while self.depth() > 0 {
+                    DB::TransactionManager::rollback(&mut self.connection).await?;
+                }
+                if self.state == State::Beginning && dialect == Dialect::Postgres {
+                    DB::send(&mut self.connection, "ROLLBACK").await?;
+                }
+                self.state = State::Idle;
+                Ok(())
+            }
+        }
+
+        impl<DB: Bytes> Drop for Taken<DB> {
+            fn drop(&mut self) {
+                if self.state != State::Idle {
+                    self.connection.close_on_drop();
+                }
+            }
+        }
+
+        pub struct Pooled<DB: Bytes> {
+            taken: Option<Taken<DB>>,
+            dialect: Dialect,
+            is_prepared: bool,
+        }
+
+        impl<DB: Bytes> Pooled<DB> {
+            fn taken(&mut self) -> &mut Taken<DB> {
+                match &mut self.taken {
+                    Some(taken) => taken,
+                    None => unreachable!("only `drop` takes the connection"),
+                }
+            }
+        }
+
+        impl<DB: Bytes> std::fmt::Debug for Pooled<DB> {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                self.state.fmt(f)
+                self.dialect.fmt(f)
             }
         }
 
@@ -90,12 +148,11 @@ macro_rules! implement {
                     "sqlite" => Dialect::Sqlite,
                     _ => return Err(DatabaseError::new(Some("0A000"), format!("{name} is not supported; use PostgreSQL or SQLite"))),
                 };
-                Ok(Pooled {
-                    connection: self.acquire().await.map_err(convert)?,
-                    dialect,
-                    is_prepared: true,
-                    state: State::Idle,
-                })
+                let acquire = |time| async move { $sqlx::rt::timeout(time, self.acquire()).await.ok() };
+                let connection = in_two_waits(self.options().get_acquire_timeout(), acquire).await;
+                let connection = connection.unwrap_or(Err(Error::PoolTimedOut));
+                let taken = Some(Taken { connection: connection.map_err(convert)?, state: State::Idle });
+                Ok(Pooled { taken, dialect, is_prepared: true })
             }
         }
 
@@ -118,16 +175,17 @@ macro_rules! implement {
             }
 
             fn connection(&mut self) -> &mut DB::Connection {
-                &mut self.connection
+                &mut self.taken().connection
             }
 
             async fn query(&mut self, sql: &'static str, parameters: &[&[u8]]) -> Result<Option<Vec<u8>>, DatabaseError> {
+                let is_prepared = self.is_prepared;
                 // sqlx sends a statement in two steps. A pooler only keeps them on one connection inside a transaction.
-                let needs_transaction = !self.is_prepared && self.state == State::Idle;
+                let needs_transaction = !is_prepared && self.taken().state == State::Idle;
                 if needs_transaction {
                     self.begin("BEGIN").await?;
                 }
-                let rows = DB::fetch(&mut self.connection, sql, parameters, self.is_prepared).await;
+                let rows = DB::fetch(self.connection(), sql, parameters, is_prepared).await;
                 match rows {
                     Ok(_) if needs_transaction => self.commit().await?,
                     Err(_) if needs_transaction => drop(self.rollback().await),
@@ -137,43 +195,60 @@ macro_rules! implement {
             }
 
             async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
-                self.state = State::Unknown;
-                DB::TransactionManager::begin(&mut self.connection, Some($statement(sql))).await.map_err(convert)?;
-                self.state = State::Open;
+                let taken = self.taken();
+                taken.state = State::Beginning;
+                if taken.depth() > 0 {
+                    return Err(DatabaseError::new(Some("25P02"), "the pool has a connection with an open transaction"));
+                }
+                DB::TransactionManager::begin(&mut taken.connection, Some($statement(sql))).await.map_err(convert)?;
+                taken.state = State::Open;
                 Ok(())
             }
 
             async fn commit(&mut self) -> Result<(), DatabaseError> {
+                let taken = self.taken();
                 // Otherwise, sqlx would end a savepoint in place of the transaction.
-                if DB::TransactionManager::get_transaction_depth(&self.connection) != 1 {
-                    self.state = State::Unknown;
+                if taken.depth() != 1 {
                     return Err(DatabaseError::new(Some("25000"), "the function has left a savepoint open"));
                 }
-                DB::TransactionManager::commit(&mut self.connection).await.map_err(convert)?;
-                self.state = State::Idle;
+                DB::TransactionManager::commit(&mut taken.connection).await.map_err(convert)?;
+                taken.state = State::Idle;
                 Ok(())
             }
 
             async fn rollback(&mut self) -> Result<(), DatabaseError> {
-                let was_open = std::mem::replace(&mut self.state, State::Unknown) == State::Open;
-                DB::TransactionManager::rollback(&mut self.connection).await.map_err(convert)?;
-                if was_open && DB::TransactionManager::get_transaction_depth(&self.connection) == 0 {
-                    self.state = State::Idle;
+                let taken = self.taken();
+                DB::TransactionManager::rollback(&mut taken.connection).await.map_err(convert)?;
+                if taken.state == State::Open && taken.depth() == 0 {
+                    taken.state = State::Idle;
                 }
                 Ok(())
             }
+
+            async fn commit_and_begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+                DB::send(self.connection(), sql).await.map(drop).map_err(convert)
+            }
+
+            /// SQLite has no network, and its connection may have the only copy of a database in memory.
+            fn discard(&mut self) {
+                if self.dialect == Dialect::Postgres {
+                    self.taken().state = State::Discarded;
+                }
+            }
         }
 
-        impl<DB: Driver> Drop for Pooled<DB> {
+        impl<DB: Bytes> Drop for Pooled<DB> {
             fn drop(&mut self) {
-                match self.state {
-                    State::Idle => {}
-                    // With a savepoint that is still open, this would only roll that back.
-                    State::Open if DB::TransactionManager::get_transaction_depth(&self.connection) == 1 => {
-                        DB::TransactionManager::start_rollback(&mut self.connection);
+                let dialect = self.dialect;
+                let Some(mut taken) = self.taken.take_if(|taken| matches!(taken.state, State::Open | State::Beginning)) else {
+                    return;
+                };
+                $sqlx::rt::spawn(async move {
+                    match dialect {
+                        Dialect::Postgres => drop($sqlx::rt::timeout(CLEAN_UP, taken.clean_up(dialect)).await),
+                        Dialect::Sqlite => drop(taken.clean_up(dialect).await),
                     }
-                    State::Open | State::Unknown => self.connection.close_on_drop(),
-                }
+                });
             }
         }
 

@@ -1,6 +1,7 @@
 //! The example `payments` with retries and hang-ups.
 
 mod crash;
+mod failover;
 mod released;
 mod shop;
 

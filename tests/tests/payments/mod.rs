@@ -4,6 +4,7 @@ mod commands;
 mod example;
 mod finish;
 mod no_return;
+mod past_no_return;
 mod pressure;
 mod provider;
 mod recipes;

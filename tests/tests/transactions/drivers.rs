@@ -103,3 +103,71 @@ macro_rules! tests {
 
 tests!(v08, sqlx);
 tests!(v09, sqlx_09);
+
+/// SQLite numbers named parameters by their first appearance. sqlx binds by name, so this converts the order.
+#[tokio::test]
+async fn a_driver_that_binds_by_position_works_on_sqlite() {
+    use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session, create_table};
+
+    struct ByPosition<T>(T);
+
+    impl<D: Database> Database for ByPosition<D> {
+        type Session = ByPosition<D::Session>;
+
+        async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+            self.0.connect().await.map(ByPosition)
+        }
+    }
+
+    impl<S: Session> Session for ByPosition<S> {
+        type Connection = S::Connection;
+
+        fn dialect(&self) -> Dialect {
+            self.0.dialect()
+        }
+
+        fn connection(&mut self) -> &mut S::Connection {
+            self.0.connection()
+        }
+
+        async fn query(
+            &mut self,
+            sql: &'static str,
+            parameters: &[&[u8]],
+        ) -> Result<Option<Vec<u8>>, DatabaseError> {
+            let places = (1..=parameters.len()).map(|name| sql.find(&format!("${name}")).unwrap());
+            let position = |own| places.clone().filter(|place| *place < own).count();
+            let by_name: Vec<_> = places
+                .clone()
+                .map(|own| parameters[position(own)])
+                .collect();
+            self.0.query(sql, &by_name).await
+        }
+
+        async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+            self.0.begin(sql).await
+        }
+
+        async fn commit(&mut self) -> Result<(), DatabaseError> {
+            self.0.commit().await
+        }
+
+        async fn rollback(&mut self) -> Result<(), DatabaseError> {
+            self.0.rollback().await
+        }
+    }
+
+    async fn commits_once(db: impl Database) {
+        create_table(&db).await.unwrap();
+        for is_fresh in [true, false] {
+            let lock = super::alone().lock("k").ttl(super::TTL);
+            let lock = lock.remember(super::HOUR).transaction(&db);
+            let paid = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(7) })).await;
+            let paid = paid.unwrap().unwrap();
+            assert_eq!((paid.value, paid.is_fresh), (7, is_fresh));
+        }
+    }
+
+    let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+    commits_once(ByPosition(pool.connect("sqlite::memory:").await.unwrap())).await;
+}

@@ -3,9 +3,8 @@
 use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
-use lock_tests::{DEADLINE, logs};
+use lock_tests::logs;
 use sqlx::Connection;
-use tokio::sync::Notify;
 
 struct Bank {
     db: PgPool,
@@ -165,23 +164,78 @@ async fn a_changed_search_path_and_a_wrong_user_name_their_own_fix() {
     assert!(error.to_string().contains("migration"), "{error}");
 }
 
-/// `buffer_unordered` leaves such futures, while the body of its loop runs.
 #[tokio::test]
-async fn a_transaction_that_is_not_polled_does_not_block_the_next_one_forever() {
-    #[distributed_lock(key = "item:{item}", ttl = "1s", database = db, transaction = _tx)]
-    async fn work(db: &PgPool, item: u32, begun: &Notify) -> Result<(), Error> {
-        begun.notify_one();
-        std::future::pending().await
+async fn a_setting_that_hides_the_row_or_the_open_transaction_is_named() {
+    let (postgres, db) = start().await;
+    postgres.query("CREATE SCHEMA tenant; CREATE TABLE tenant.lock_claims_v1 (LIKE lock_claims_v1 INCLUDING ALL)");
+    for (statement, cause) in [
+        ("SET LOCAL search_path = tenant", "search_path"),
+        ("RESET ALL", "RESET ALL"),
+        ("ROLLBACK", "ROLLBACK"),
+    ] {
+        let error = failure(&db, statement).await.to_string();
+        assert!(error.contains(cause) && !error.contains("later"), "{error}");
     }
-    let ((_postgres, db), locks, begun) = (start().await, alone(), Notify::new());
-    let batch = locks.lock("batch").name("batch").ttl(TTL).run(|_| async {
-        let mut first = Box::pin(work(&db, 1, &begun));
-        tokio::select! {
-            ended = &mut first => panic!("{ended:?}"),
-            () = begun.notified() => {}
-        }
-        tokio::time::timeout(DEADLINE, work(&db, 2, &begun)).await
-    });
-    let error = lock_error(locks.scope(batch).await.unwrap().unwrap());
-    assert!(error.to_string().contains("under `batch`"), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn row_level_security_without_a_policy_is_named() {
+    let (postgres, _) = start().await;
+    postgres.query("CREATE USER guest; ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
+    let guest = connect(&postgres.url().replace("tests@", "guest@"), 1).await;
+    let error = failure(&guest, "SELECT 1").await.to_string();
+    assert!(error.contains("GRANT"), "{error}");
+    postgres.query("GRANT ALL ON ledger, lock_claims_v1 TO guest");
+    let error = failure(&guest, "SELECT 1").await.to_string();
+    assert!(!error.contains("GRANT"), "{error}");
+    let fix = error.split('`').find(|text| text.contains("CREATE POLICY"));
+    postgres.query(&fix.expect(&error).replace("<user>", "guest"));
+    let bank = Bank { db: guest };
+    alone().scope(bank.book_and("SELECT 1")).await.unwrap();
+    let error = failure(&bank.db, "SET LOCAL row_security = off").await;
+    assert!(error.to_string().contains("policy"), "{error}");
+}
+
+/// A pooler gives the next transaction a connection that lacks the statement.
+#[tokio::test]
+async fn a_missing_prepared_statement_names_the_pooler() {
+    let (postgres, _) = start().await;
+    let db = connect(&postgres.url(), 1).await;
+    let bank = Bank { db: db.clone() };
+    alone().scope(bank.book_and("SELECT 1")).await.unwrap();
+    sqlx::raw_sql("DEALLOCATE ALL").execute(&db).await.unwrap();
+    let error = failure(&db, "SELECT 1").await;
+    assert!(error.to_string().contains("unprepared(&pool)"), "{error}");
+}
+
+#[tokio::test]
+async fn a_slow_commit_names_its_limit() {
+    #[distributed_lock(key = "account", ttl = "8s", database = db, transaction = tx)]
+    async fn deposit(db: &PgPool) -> Result<i64, Error> {
+        book(tx, "account", "").await
+    }
+    let (postgres, db) = start().await;
+    let _gate = hold_commits(&postgres, &db).await;
+    let error = lock_error(alone().scope(deposit(&db)).await);
+    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+    assert!(error.to_string().contains("one `ttl`"), "{error}");
+}
+
+#[tokio::test]
+async fn a_transaction_with_its_own_receipt_does_not_warn_inside_a_job() {
+    #[distributed_lock(key = "tenant", ttl = "30s", tick = night, database = db, transaction = tx)]
+    async fn invoice(db: &PgPool, night: u32) -> Result<(), Error> {
+        book(tx, "tenant", "").await.map(drop)
+    }
+    logs::capture();
+    let ((postgres, db), locks) = (start().await, alone());
+    let night = locks
+        .lock("night")
+        .ttl(TTL)
+        .tick(1)
+        .run(|_| invoice(&db, 1));
+    locks.scope(night).await.unwrap().unwrap();
+    assert!(!logs::captured().contains("no receipt"));
+    assert_eq!(rows(&postgres), "1");
 }

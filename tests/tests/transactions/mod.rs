@@ -1,11 +1,15 @@
 //! `database` and `transaction`: the database has the last word, even if the lock excludes nothing.
 
 mod drivers;
+mod durability;
+mod enclosing;
 mod errors;
+mod memory;
 mod other_driver;
 mod pool;
 mod rule;
 mod storm;
+mod turns;
 
 use lock_runtime::transaction::create_table;
 use lock_runtime::{LockError, LockManager};
@@ -68,3 +72,27 @@ async fn book(tx: &mut sqlx::PgConnection, account: &str, payment: &str) -> Resu
 fn rows(postgres: &Postgres) -> String {
     postgres.query("SELECT count(*) FROM ledger")
 }
+
+/// Waits until a query returns this.
+async fn until(postgres: &Postgres, query: &str, expected: &str) {
+    lock_tests::eventually(lock_tests::DEADLINE, query, || {
+        let found = postgres.query(query);
+        (found == expected).then_some(()).ok_or(found)
+    })
+    .await;
+}
+
+/// Holds up each commit that has added to the ledger, until the returned transaction ends.
+async fn hold_commits(postgres: &Postgres, db: &PgPool) -> sqlx::PgTransaction<'static> {
+    postgres.query(
+        "CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+         DROP TRIGGER IF EXISTS gate ON ledger;
+         CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()",
+    );
+    let mut gate = db.begin().await.unwrap();
+    let close = sqlx::query("SELECT pg_advisory_xact_lock(1)");
+    close.execute(&mut *gate).await.unwrap();
+    gate
+}
+
+const WAITING: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";

@@ -4,7 +4,7 @@ use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_runtime::transaction::Isolation;
-use lock_tests::{DEADLINE, Fleet, eventually, logs};
+use lock_tests::{DEADLINE, Fleet, logs};
 use tokio::sync::{Barrier, oneshot};
 
 async fn pay_at(
@@ -137,8 +137,7 @@ async fn the_check_waits_for_a_claim_that_has_begun() {
     };
     let end_claim = async {
         let claim = claim.await.unwrap();
-        let waits = || postgres.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1";
-        eventually(DEADLINE, "the call waits in the database", waits).await;
+        until(&postgres, WAITING, "1").await;
         claim.commit().await.unwrap();
     };
     let error = lock_error(tokio::join!(interrupted(&db, begin_claim), end_claim).0);
@@ -180,18 +179,11 @@ async fn pay(db: PgPool, key: u32, cents: u32) -> Result<(i64, bool), Error> {
 #[tokio::test]
 async fn a_claim_waits_for_a_commit_that_has_begun_and_gets_its_receipt() {
     let (postgres, db) = start().await;
-    postgres.query("CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'");
-    postgres.query("CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()");
-    let mut gate = db.begin().await.unwrap();
-    sqlx::query("SELECT pg_advisory_xact_lock(1)")
-        .execute(&mut *gate)
-        .await
-        .unwrap();
+    let gate = hold_commits(&postgres, &db).await;
     let mut calls = Vec::new();
     for waiting in ["1", "2"] {
         calls.push(tokio::spawn(alone().scope(pay(db.clone(), 1, 500))));
-        let waits = || postgres.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == waiting;
-        eventually(DEADLINE, "the call waits in the database", waits).await;
+        until(&postgres, WAITING, waiting).await;
     }
     gate.commit().await.unwrap();
     let answers = join_all(calls)
@@ -258,21 +250,6 @@ async fn a_tick_commits_once_even_if_redis_has_no_record() {
         assert!(locks.inspect("job").await.unwrap().last_run.is_some());
     }
     assert!(logs::captured().contains("the database has a receipt"));
-}
-
-#[tokio::test]
-async fn transactions_under_one_lock_take_turns() {
-    let ((postgres, db), locks) = (start().await, alone());
-    let all = |_| join_all((0..4).map(|key| pay(db.clone(), key, 500)));
-    let paid = locks
-        .scope(locks.lock("outer").ttl(TTL).run(all))
-        .await
-        .unwrap();
-    assert!(paid.iter().all(Result::is_ok), "{paid:?}");
-    assert_eq!(
-        postgres.query("SELECT count(DISTINCT rows_before) FROM ledger"),
-        "4"
-    );
 }
 
 #[tokio::test]

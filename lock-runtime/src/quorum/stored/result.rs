@@ -61,6 +61,8 @@ impl Quorum {
             };
             match (outcome, wanted.large_result()) {
                 (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
+                // The lock is released, and the next attempt has the token that settles the result.
+                (Ok(grant), _) if wanted.tokens == 0 && grant.has_result() => wanted.tokens = 1,
                 (outcome, _) => return outcome,
             }
         }
@@ -72,17 +74,20 @@ impl Quorum {
         wanted: &Wanted,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        let needs_room = wanted.lookup != Some(Lookup::Result(Recall::First { room: None }));
-        let (reservation, room) = needs_room
+        let stores = wanted.lookup == Some(Lookup::Result(Recall::First { room: Some(0) }));
+        let (reservation, room) = stores
             .then(|| self.reserved_memory.reserve(self.runtime.now()))
             .unzip();
-        let room = room.flatten();
-        let wanted = Wanted {
-            lookup: Some(Lookup::Result(Recall::First { room })),
-            ..wanted.clone()
-        };
-        let mut grant = self.ask(&wanted, strategy).await?.settle().await?;
-        if room.is_some() {
+        let mut wanted = wanted.clone();
+        if let Some(room) = room {
+            wanted.lookup = Some(Lookup::Result(Recall::First { room }));
+        }
+        let grant = self.ask(&wanted, strategy).await?;
+        if wanted.tokens == 0 {
+            return Ok(grant);
+        }
+        let mut grant = grant.settle().await?;
+        if room.flatten().is_some() {
             self.reserved_memory.found(grant.sent);
         }
         let cleared = match &grant.found {
@@ -142,20 +147,20 @@ impl Round {
         };
         let mut found: Option<KeptResult> = None;
         for _ in 0..ROUNDS {
-            let Some(proposal) = self.grant.fence else {
-                break;
-            };
             let stored = self.read(|replies| {
                 found = last_result(found.as_ref(), replies, recall);
                 stored_tokens(replies)
             });
+            self.grant.found = found
+                .clone()
+                .map_or(Found::Nothing, |found| Found::Result(Box::new(found)));
+            // A caller without a token stores no result.
+            let Some(proposal) = self.grant.fence else {
+                return Ok(());
+            };
             let smallest = found.as_ref().map_or(0, |result| result.token + 1);
             let token = match settle(proposal, &stored, quorum.majority()) {
-                Settled::Accepted if smallest <= proposal.token() => {
-                    self.grant.found =
-                        found.map_or(Found::Nothing, |found| Found::Result(Box::new(found)));
-                    return Ok(());
-                }
+                Settled::Accepted if smallest <= proposal.token() => return Ok(()),
                 Settled::Accepted => smallest,
                 Settled::Raise(token) => token.max(smallest),
             };
@@ -205,6 +210,10 @@ fn last_result(
 }
 
 impl Grant {
+    fn has_result(&self) -> bool {
+        matches!(&self.found, Found::Result(found) if !found.was_cleared())
+    }
+
     /// Returns the lock if the nodes had no result.
     async fn settle(mut self) -> Result<Self, NotAcquired> {
         let found = match mem::replace(&mut self.found, Found::Nothing) {

@@ -138,9 +138,9 @@ fn single(request: &Request, form: Form) -> Packed {
     match &request.action {
         Action::Acquire {
             ttl,
-            fence: Some(fence),
+            fence,
             lookup: Some(lookup),
-        } => acquire_unless_done(request, *ttl, fence, *lookup, with_text),
+        } => acquire_unless_done(request, *ttl, fence.as_ref(), *lookup, with_text),
 
         Action::Acquire {
             ttl, fence: None, ..
@@ -201,7 +201,7 @@ fn single(request: &Request, form: Form) -> Packed {
 fn acquire_unless_done(
     request: &Request,
     ttl: Duration,
-    fence: &Fence,
+    fence: Option<&Fence>,
     lookup: Lookup,
     with_text: bool,
 ) -> Packed {
@@ -217,7 +217,9 @@ fn acquire_unless_done(
         .arg(&*keys::fence(key))
         .arg(&*record);
     command.arg(token).arg(whole_millis(ttl));
-    command.arg(fence.token).arg(whole_millis(fence.ttl));
+    // The scripts do not store the token 0.
+    let (fence, fence_ttl) = fence.map_or((0, ttl), |fence| (fence.token, fence.ttl));
+    command.arg(fence).arg(whole_millis(fence_ttl));
     match lookup {
         Lookup::Job(job) => {
             command.arg(&*format!("{:020}", job.tick));

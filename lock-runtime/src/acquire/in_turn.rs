@@ -1,0 +1,135 @@
+//! A transaction inside another lock needs its own lock and its turn. It never keeps one of them while it waits for the other.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use tokio::time::timeout;
+
+use super::long_wait::LONG;
+use super::{Acquirer, Grants};
+use crate::error::LockError;
+use crate::lease::{LeaseInner, TransactionTurn, current};
+use crate::local_queue::{Until, handover};
+use crate::options::{Body, LockOptions};
+use crate::quorum::NotAcquired;
+use crate::telemetry::{CALL_LINES, CallMetrics};
+
+const WAY_OUT: &str = "await the transactions one after the other, and start none in the loop over a `buffer_unordered` of them";
+
+/// The innermost lock around a call that has to take turns.
+pub(super) struct Enclosed(Arc<LeaseInner>);
+
+impl Enclosed {
+    pub(super) fn of(options: &LockOptions) -> Option<Self> {
+        let takes_turns = options.has_transaction || options.body == Body::Transaction;
+        let enclosed = Self(takes_turns.then(current::innermost)??);
+        enclosed.shared().is_some().then_some(enclosed)
+    }
+
+    /// The last attribute of the same function. Its lock is the first to be acquired, so it keeps the turn.
+    fn function(&self) -> Option<&LeaseInner> {
+        let stacked = |lease: &&LeaseInner| lease.options.body != Body::Code;
+        self.0.chain().take_while(stacked).last()
+    }
+
+    /// The outermost lock of another function. Each transaction inside it claims its row, unless it has permits.
+    fn shared(&self) -> Option<&LeaseInner> {
+        let others = self.0.chain();
+        let others = others.skip_while(|lease| lease.options.body != Body::Code);
+        others.filter(|it| it.options.permits.is_none()).last()
+    }
+}
+
+impl Acquirer {
+    /// Returns the turn too, unless another attribute of the function keeps it.
+    pub(super) async fn acquire_in_turn(
+        &self,
+        enclosed: Enclosed,
+        options: &LockOptions,
+        mut until: Until,
+        metrics: &CallMetrics,
+        attempts: &mut u32,
+    ) -> Result<(Grants, Option<TransactionTurn>), NotAcquired> {
+        let (function, shared) = (
+            enclosed.function(),
+            enclosed.shared().unwrap_or(&enclosed.0),
+        );
+        let mut kept = function.and_then(|function| function.replace_turn(None));
+        let (grants, turn) = loop {
+            let began = self.quorum.runtime.now();
+            let turn = match kept.take() {
+                Some(turn) => turn,
+                None => self.transaction_turn(shared, options).await?,
+            };
+            // `wait` is for the lock alone.
+            if let Until::Deadline(end) = until {
+                let waited = self.quorum.runtime.now().saturating_duration_since(began);
+                until = end
+                    .checked_add(waited)
+                    .map_or(Until::Forever, Until::Deadline);
+            }
+            let once = self.acquire_until(options, Until::FirstAttempt, metrics, attempts);
+            match once.await {
+                Err(NotAcquired::Refused(error))
+                    if until != Until::FirstAttempt && (error.is_busy() || error.is_outage()) => {}
+                acquired => break (acquired?, turn),
+            }
+            drop(turn);
+            let grants = self.acquire_until(options, until, metrics, attempts);
+            let grants = grants.await?;
+            if let Some(turn) = shared.turns().try_now() {
+                break (grants, turn);
+            }
+            for (permit, grant) in grants {
+                drop(handover::release(permit, grant));
+            }
+        };
+        Ok(match function {
+            Some(function) => (grants, function.replace_turn(Some(turn))),
+            None => (grants, Some(turn)),
+        })
+    }
+
+    /// The time begins again whenever another transaction gets its turn, so a long batch passes.
+    async fn transaction_turn(
+        &self,
+        shared: &LeaseInner,
+        options: &LockOptions,
+    ) -> Result<TransactionTurn, LockError> {
+        let (turns, patience, outer) = (shared.turns(), options.patience(), shared.options.name);
+        let refused = pin!(self.quorum.lifecycle.refuses(options.origin));
+        let waiting = pin!(turns.wait());
+        let mut waiting = select(waiting, refused);
+        let mut stalled = Duration::ZERO;
+        while stalled < patience {
+            let (before, step) = (turns.taken(), LONG.min(patience.saturating_sub(stalled)));
+            match timeout(step, &mut waiting).await {
+                Ok(Either::Left((turn, _))) => return Ok(turn),
+                Ok(Either::Right(_)) => return Err(LockError::shutting_down(&options.first_key())),
+                Err(_) if turns.taken() == before => stalled += step,
+                Err(_) => stalled = Duration::ZERO,
+            }
+            if step == LONG
+                && let Some(left_out) = CALL_LINES.may_log(options.name, "no turn")
+            {
+                let (name, fix) = (options.name, WAY_OUT);
+                tracing::warn!(
+                    name,
+                    outer,
+                    fix,
+                    left_out,
+                    "still waiting for other transactions under the same lock"
+                );
+            }
+        }
+        let reason = format!(
+            "another transaction under `{outer}` has not ended in {patience:.0?}; use a longer `wait`, or {WAY_OUT}"
+        );
+        Err(LockError::RolledBack {
+            key: options.first_key(),
+            reason: reason.into(),
+        })
+    }
+}

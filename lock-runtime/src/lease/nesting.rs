@@ -1,0 +1,173 @@
+//! A lease and the locks around it: which of them stop its function, and whose turn it is.
+
+use std::iter::successors;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::Semaphore;
+
+use super::{LeaseInner, current};
+use crate::options::{Body, OnLost};
+use crate::quorum::expiry::End;
+
+/// Counts the points of no return in this process. It shows which locks are older than a point.
+static POINTS: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Debug)]
+pub(super) struct Nesting {
+    /// The lock of the function that has asked for this one.
+    outer: Option<Arc<LeaseInner>>,
+    points_before: u64,
+    /// The number of its point of no return, or zero.
+    point: AtomicU64,
+    /// Its body only waits for an earlier attribute of the same function, which can no longer be stopped.
+    delivers: AtomicBool,
+    /// The functions inside this one that have begun a commit, and have not returned.
+    commits: AtomicUsize,
+    /// It is counted in `commits` of the locks around it.
+    is_committing: AtomicBool,
+    turns: OnceLock<Arc<Turns>>,
+}
+
+impl Nesting {
+    pub(super) fn here() -> Self {
+        Self {
+            outer: current::innermost(),
+            points_before: POINTS.load(SeqCst),
+            point: AtomicU64::new(0),
+            delivers: AtomicBool::new(false),
+            commits: AtomicUsize::new(0),
+            is_committing: AtomicBool::new(false),
+            turns: OnceLock::new(),
+        }
+    }
+}
+
+impl LeaseInner {
+    /// This lease, and then the locks around it.
+    pub(crate) fn chain(&self) -> impl Iterator<Item = &Self> {
+        successors(Some(self), |lease| lease.nesting.outer.as_deref())
+    }
+
+    /// The locks of the later attributes of its function.
+    fn stacked(&self) -> impl Iterator<Item = &Self> {
+        let around = self.chain().skip(1);
+        around.take_while(|lease| lease.options.body != Body::Code)
+    }
+
+    /// How `lock` has ended, if that stops the function of this lease. `lock` is this lease, or one around it.
+    pub(crate) fn is_stopped_by(&self, lock: &Self) -> Option<End> {
+        if lock.options.on_lost == OnLost::Continue {
+            return None;
+        }
+        let end = lock.left().err()?;
+        // Together with the fence in `begin_commit`: the commit sees the loss, or the loss sees the commit.
+        fence(SeqCst);
+        let was_held_at =
+            |lease: &Self| lease.nesting.point.load(SeqCst) > lock.nesting.points_before;
+        let goes_on = self.nesting.delivers.load(SeqCst) || self.chain().any(was_held_at);
+        (!goes_on).then_some(end)
+    }
+
+    /// Until its function returns, no lock that is held now stops it.
+    pub(super) fn pass_point(&self) {
+        let point = POINTS.fetch_add(1, SeqCst) + 1;
+        self.nesting.point.store(point, SeqCst);
+        self.deliver();
+    }
+
+    pub(crate) fn is_past_no_return(&self) -> bool {
+        self.nesting.point.load(SeqCst) > 0
+    }
+
+    fn deliver(&self) {
+        for lease in self.stacked() {
+            lease.nesting.delivers.store(true, SeqCst);
+        }
+    }
+
+    /// Tells the locks around it that a commit begins. Returns one of them if it has stopped the function before.
+    pub(crate) fn begin_commit(&self) -> Option<(&Self, End)> {
+        self.nesting.outer.as_ref()?;
+        self.deliver();
+        let function = self.stacked().last().unwrap_or(self);
+        function.nesting.is_committing.store(true, SeqCst);
+        for lease in function.chain().skip(1) {
+            lease.nesting.commits.fetch_add(1, SeqCst);
+        }
+        fence(SeqCst);
+        let mut around = self.chain().skip(1);
+        let stopped = around.find_map(|lock| Some((lock, self.is_stopped_by(lock)?)));
+        if stopped.is_some() {
+            function.returned();
+        }
+        stopped
+    }
+
+    /// The caller of its function has the outcome, or is gone.
+    pub(super) fn returned(&self) {
+        if self.nesting.outer.is_some() && self.nesting.is_committing.swap(false, SeqCst) {
+            for lease in self.chain().skip(1) {
+                lease.nesting.commits.fetch_sub(1, SeqCst);
+            }
+        }
+    }
+
+    /// Whether its body waits for a function that may have committed.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.nesting.commits.load(SeqCst) > 0
+    }
+
+    /// The turns of the transactions inside its function.
+    pub(crate) fn turns(&self) -> &Arc<Turns> {
+        self.nesting.turns.get_or_init(|| {
+            Arc::new(Turns {
+                free: Semaphore::new(1),
+                taken: AtomicUsize::new(0),
+            })
+        })
+    }
+}
+
+/// A transaction also claims the rows of its enclosing locks. Without turns, the transactions under one lock would displace each other.
+#[derive(Debug)]
+pub(crate) struct Turns {
+    free: Semaphore,
+    taken: AtomicUsize,
+}
+
+/// It is no permit of tokio, because Clippy would then report `significant_drop_tightening` in each guarded function.
+#[derive(Debug)]
+pub(crate) struct TransactionTurn(Arc<Turns>);
+
+impl Turns {
+    pub(crate) async fn wait(self: &Arc<Self>) -> TransactionTurn {
+        // The semaphore is never closed.
+        if let Ok(permit) = self.free.acquire().await {
+            permit.forget();
+        }
+        self.take()
+    }
+
+    pub(crate) fn try_now(self: &Arc<Self>) -> Option<TransactionTurn> {
+        self.free.try_acquire().ok()?.forget();
+        Some(self.take())
+    }
+
+    /// How many transactions have had their turn.
+    pub(crate) fn taken(&self) -> usize {
+        self.taken.load(SeqCst)
+    }
+
+    fn take(self: &Arc<Self>) -> TransactionTurn {
+        self.taken.fetch_add(1, SeqCst);
+        TransactionTurn(Arc::clone(self))
+    }
+}
+
+impl Drop for TransactionTurn {
+    fn drop(&mut self) {
+        self.0.free.add_permits(1);
+    }
+}

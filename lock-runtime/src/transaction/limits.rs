@@ -1,0 +1,86 @@
+//! How long a call waits for the database.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use tokio::time::sleep;
+
+use super::{DatabaseError, Session};
+use crate::lease::LeaseInner;
+use crate::options::LockOptions;
+use crate::quorum::Quorum;
+use crate::util::time::random;
+
+const SHORTEST_LIMIT: Duration = Duration::from_secs(10);
+
+/// The time for the last statement, for the commit, and for a rollback.
+pub(super) fn step_limit(options: &LockOptions) -> Duration {
+    options.ttl.max(SHORTEST_LIMIT)
+}
+
+/// Runs one such step. The error is its limit.
+pub(super) async fn limited<T>(
+    lease: &LeaseInner,
+    step: impl Future<Output = T>,
+) -> Result<T, Duration> {
+    let limit = step_limit(&lease.options);
+    within(&lease.quorum, limit, step).await.ok_or(limit)
+}
+
+/// The answer to a step. A connection without an answer must not return to its pool.
+pub(super) fn answered<T>(
+    step: Result<Result<T, DatabaseError>, Duration>,
+    session: &mut impl Session,
+) -> Result<T, DatabaseError> {
+    step.unwrap_or_else(|limit| {
+        session.discard();
+        let rule = format!("the limit is one `ttl`, and at least {SHORTEST_LIMIT:?}");
+        Err(DatabaseError::new(
+            None,
+            format!("{} ({rule})", no_answer(limit)),
+        ))
+    })
+}
+
+pub(super) fn no_answer(limit: Duration) -> DatabaseError {
+    DatabaseError::new(None, format!("no answer in {limit:.0?}"))
+}
+
+/// Waits for a connection, and goes to the end of the pool's queue once, at a random time. `wait` returns `None` after its time.
+///
+/// With equal limits, each caller of an overloaded pool would give up just when it gets its connection. The pool then closes that
+/// connection, and serves no call at all. The random time is exponential, so the first caller has time left in any overload.
+pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
+    limit: Duration,
+    wait: impl Fn(Duration) -> F,
+) -> Option<T> {
+    let share = f64::from(random().unwrap_or(0).max(1)) / f64::from(u32::MAX);
+    let first = Duration::try_from_secs_f64(limit.as_secs_f64() * (0.5 - share.ln() / 8.0));
+    let first = first.unwrap_or(limit).min(limit);
+    match wait(first).await {
+        None if first < limit => wait(limit.saturating_sub(first)).await,
+        ended => ended,
+    }
+}
+
+/// Returns `None` if the time is over first.
+pub(super) async fn within<T>(
+    quorum: &Quorum,
+    time: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    match select(pin!(work), pin!(pause(quorum, time))).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
+}
+
+/// Only the timer runs on the thread of the manager, because a driver needs the runtime of its caller.
+pub(super) async fn pause(quorum: &Quorum, time: Duration) {
+    let timer = pin!(async { sleep(time).await });
+    if quorum.runtime.run(timer).await.is_none() {
+        pending::<()>().await;
+    }
+}

@@ -1,0 +1,125 @@
+//! The rows of one call in the table: claims them, and checks them before the commit.
+
+use std::sync::Arc;
+
+use super::{DatabaseError, Dialect, Session};
+use crate::token::LockOwner;
+use crate::util::time::random;
+
+/// One in so many claims deletes expired rows. A sweep deletes four times as many as these claims can add.
+const SWEEP_EVERY: usize = 64;
+
+#[derive(Debug)]
+pub(super) struct Rows {
+    /// In order, with their prefix.
+    keys: Vec<Arc<str>>,
+    /// The key that gets the receipt.
+    own: Arc<str>,
+    owner: LockOwner,
+    /// The id of the table that has the claim.
+    table: Vec<u8>,
+}
+
+/// Why the rows cannot get their receipt.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NotOurs {
+    /// A row has another owner, or is missing.
+    Claimed,
+    /// The name of the table now means another table.
+    OtherTable,
+    /// The body has ended the transaction, or has reset its settings.
+    Ended,
+}
+
+impl Rows {
+    pub(super) fn new(mut keys: Vec<Arc<str>>, own: Arc<str>, owner: LockOwner) -> Self {
+        keys.sort_unstable();
+        keys.dedup();
+        Self {
+            keys,
+            own,
+            owner,
+            table: Vec::new(),
+        }
+    }
+
+    pub(super) fn owner(&self) -> &[u8] {
+        &self.owner.0
+    }
+
+    /// Becomes the owner of all rows. Returns `-`, or the remaining milliseconds of the receipt, a space and the receipt.
+    pub(super) async fn claim(
+        &mut self,
+        session: &mut impl Session,
+    ) -> Result<Vec<u8>, DatabaseError> {
+        let (dialect, mut answer) = (session.dialect(), Vec::new());
+        for keys in self.batches(dialect) {
+            let parameters = [&keys, self.owner(), self.own.as_bytes()];
+            let claimed = session.query(dialect.statements().claim, &parameters);
+            answer.extend(claimed.await?.unwrap_or_default());
+        }
+        let mut words = answer.splitn(2, |byte| *byte == b' ').map(<[u8]>::to_vec);
+        self.table = words.next().unwrap_or_default();
+        Ok(words.next().unwrap_or_default())
+    }
+
+    /// Ends the claim, and writes the receipt unless it is empty.
+    pub(super) async fn end(
+        &self,
+        session: &mut impl Session,
+        receipt: &[u8],
+        millis: u128,
+    ) -> Result<Result<(), NotOurs>, DatabaseError> {
+        let (dialect, millis) = (session.dialect(), millis.to_string());
+        let batches = self.batches(dialect);
+        let all = (self.keys.len() / batches.len()).to_string();
+        for keys in batches {
+            let (own, millis) = (self.own.as_bytes(), millis.as_bytes());
+            let parameters = [&keys, own, receipt, millis, self.owner()];
+            let answer = session.query(dialect.statements().end, &parameters).await?;
+            let answer = answer.unwrap_or_default();
+            let words: Vec<_> = answer.split(|byte| *byte == b' ').collect();
+            return Ok(Err(match *words {
+                [_, table, b"open"] if table != self.table => NotOurs::OtherTable,
+                [ended, _, b"open"] if ended == all.as_bytes() => continue,
+                [_, _, b"open"] => NotOurs::Claimed,
+                _ => NotOurs::Ended,
+            }));
+        }
+        Ok(Ok(()))
+    }
+
+    /// The first parameter of each statement. PostgreSQL gets all keys in one round trip.
+    fn batches(&self, dialect: Dialect) -> Vec<Vec<u8>> {
+        let keys = self.keys.iter().map(|key| key.as_bytes());
+        if dialect == Dialect::Sqlite {
+            return keys.map(<[u8]>::to_vec).collect();
+        }
+        let digits = |byte: &u8| [byte >> 4, byte & 15].map(|half| HEX[usize::from(half)]);
+        let hex = keys.map(|key| key.iter().flat_map(digits).collect::<Vec<_>>());
+        vec![hex.collect::<Vec<_>>().join(&b',')]
+    }
+
+    /// Sometimes deletes expired rows. The inner error leaves the connection in no transaction.
+    pub(super) async fn sweep(
+        &self,
+        session: &mut impl Session,
+    ) -> Result<Result<(), DatabaseError>, DatabaseError> {
+        let chance = random().map_or(0, |random| random as usize % SWEEP_EVERY);
+        let statements = session.dialect().statements();
+        for _ in 0..(self.keys.len() + chance) / SWEEP_EVERY {
+            session.begin(statements.begin_sweep).await?;
+            let deleted = match session.query(statements.sweep, &[]).await {
+                Ok(deleted) => deleted,
+                Err(error) => return session.rollback().await.map(|()| Err(error)),
+            };
+            session.commit().await?;
+            if deleted.is_none() {
+                break;
+            }
+        }
+        Ok(Ok(()))
+    }
+}
+
+const HEX: &[u8; 16] = b"0123456789abcdef";

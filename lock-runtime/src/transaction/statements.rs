@@ -1,0 +1,178 @@
+//! The SQL of a call. Each text is a constant, and data only travels in parameters.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use super::{Dialect, Isolation};
+
+/// The statements of one dialect. In PostgreSQL, *keys* are all keys in hexadecimal digits, with commas between them. In
+/// SQLite, a statement takes one key.
+pub(super) struct Statements {
+    /// Takes the keys, the owner, and the key of the receipt. Returns the id of the table, a space, and then `-` or the remaining
+    /// milliseconds of the receipt, a space and the receipt.
+    ///
+    /// A row stays for a week. That time is rounded up to an hour, so its index rarely changes.
+    pub(super) claim: &'static str,
+    /// Takes the keys, the key of the receipt, the receipt or nothing, its milliseconds, and the owner. Returns the number of rows
+    /// that still had this owner, the id of the table, and `open` if the transaction is the one that [`Dialect::begin`] has begun.
+    ///
+    /// It is an upsert, because an `UPDATE` takes predicate locks under `SERIALIZABLE`. Then unrelated keys would fail.
+    pub(super) end: &'static str,
+    pub(super) begin_sweep: &'static str,
+    /// Deletes some expired rows, and returns a row if there were any.
+    pub(super) sweep: &'static str,
+}
+
+macro_rules! postgres_now {
+    () => {
+        "(extract(epoch FROM statement_timestamp()) * 1000)::bigint"
+    };
+}
+
+/// Rows are locked in this order, so no two calls wait for each other.
+macro_rules! postgres_keys {
+    () => {
+        " FROM unnest(string_to_array(encode($1, 'escape'), ',')) WITH ORDINALITY AS keys (hex, place) ORDER BY place "
+    };
+}
+
+/// A pool can hand out a connection with an open transaction, in which other callers have written. The first two statements commit
+/// that one together with its settings, and cause no warning if there is none.
+///
+/// The wait for a row is short, because the statement continues if its caller is dropped.
+macro_rules! postgres_begin_short {
+    () => {
+        "BEGIN; COMMIT; BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '250ms'; SET LOCAL idle_in_transaction_session_timeout = "
+    };
+}
+
+macro_rules! sqlite_now {
+    () => {
+        "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)"
+    };
+}
+
+const POSTGRES: Statements = Statements {
+    claim: concat!(
+        "WITH claimed AS (INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) SELECT decode(hex, 'hex'), $2::bytea, (",
+        postgres_now!(),
+        " / 3600000 + 169) * 3600000",
+        postgres_keys!(),
+        "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
+        "RETURNING key, receipt, receipt_ends_ms - ",
+        postgres_now!(),
+        " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
+        "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
+    ),
+    end: concat!(
+        "WITH ended AS (INSERT INTO lock_claims_v1 AS claim (key, owner) SELECT decode(hex, 'hex'), 'missing'",
+        postgres_keys!(),
+        "ON CONFLICT (key) DO UPDATE SET owner = 'ended', ",
+        "receipt = CASE WHEN claim.key = $2 AND length($3::bytea) > 0 THEN $3 ELSE claim.receipt END, ",
+        "receipt_ends_ms = CASE WHEN claim.key = $2 AND length($3) > 0 THEN ",
+        postgres_now!(),
+        " + encode($4, 'escape')::bigint ELSE claim.receipt_ends_ms END, ",
+        "expires_ms = CASE WHEN claim.key = $2 THEN GREATEST(claim.expires_ms, ",
+        postgres_now!(),
+        " + encode($4, 'escape')::bigint) ELSE claim.expires_ms END ",
+        "WHERE claim.owner = $5 AND current_setting('lock_runtime.transaction', true) = 'open' RETURNING owner) ",
+        "SELECT convert_to(concat_ws(' ', count(*), 'lock_claims_v1'::regclass::oid, current_setting('lock_runtime.transaction', true)), 'UTF8') ",
+        "FROM ended WHERE owner = 'ended'",
+    ),
+    begin_sweep: concat!(
+        postgres_begin_short!(),
+        "'10s'; SET LOCAL synchronous_commit = off"
+    ),
+    sweep: concat!(
+        "DELETE FROM lock_claims_v1 WHERE key = ANY (ARRAY(SELECT key FROM lock_claims_v1 WHERE expires_ms < ",
+        postgres_now!(),
+        " ORDER BY expires_ms LIMIT 256 FOR UPDATE SKIP LOCKED)) RETURNING '-'::bytea",
+    ),
+};
+
+/// The claim is a part of the transaction of the body. So a rollback restores the earlier owner, and `end` returns no row.
+const SQLITE: Statements = Statements {
+    claim: concat!(
+        "INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) VALUES ($1, $2, (",
+        sqlite_now!(),
+        " / 3600000 + 169) * 3600000) ",
+        "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = MAX(claim.expires_ms, excluded.expires_ms) ",
+        "RETURNING CAST(CASE WHEN key <> $3 THEN '' WHEN receipt_ends_ms > ",
+        sqlite_now!(),
+        " THEN 'main ' || (receipt_ends_ms - ",
+        sqlite_now!(),
+        ") || ' ' || receipt ELSE 'main -' END AS BLOB)",
+    ),
+    end: concat!(
+        "UPDATE lock_claims_v1 SET owner = CAST('ended' AS BLOB), ",
+        "receipt = CASE WHEN $1 = $2 AND length($3) > 0 THEN $3 ELSE receipt END, ",
+        "receipt_ends_ms = CASE WHEN $1 = $2 AND length($3) > 0 THEN ",
+        sqlite_now!(),
+        " + CAST($4 AS INTEGER) ELSE receipt_ends_ms END, ",
+        "expires_ms = CASE WHEN $1 = $2 THEN MAX(expires_ms, ",
+        sqlite_now!(),
+        " + CAST($4 AS INTEGER)) ELSE expires_ms END ",
+        "WHERE key = $1 AND owner = $5 RETURNING CAST('1 main open' AS BLOB)",
+    ),
+    begin_sweep: SQLITE_BEGIN,
+    sweep: concat!(
+        "DELETE FROM lock_claims_v1 WHERE key IN (SELECT key FROM lock_claims_v1 WHERE expires_ms < ",
+        sqlite_now!(),
+        " ORDER BY expires_ms LIMIT 256) RETURNING CAST('-' AS BLOB)",
+    ),
+};
+
+const SQLITE_BEGIN: &str = "BEGIN IMMEDIATE";
+
+/// Returns a row if the user has its permissions, and row-level security applies to it. Both faults have the same SQLSTATE.
+pub(super) const LACKS_POLICY: &str = concat!(
+    "SELECT '-'::bytea FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE']) AS needed ",
+    "HAVING bool_and(has_table_privilege('lock_claims_v1', needed)) AND row_security_active('lock_claims_v1')",
+);
+
+impl Dialect {
+    pub(super) fn statements(self) -> &'static Statements {
+        match self {
+            Self::Postgres => &POSTGRES,
+            Self::Sqlite => &SQLITE,
+        }
+    }
+
+    /// Begins the transaction of a claim. If the process freezes, PostgreSQL ends it after the TTL, in whole seconds up to a minute.
+    pub(super) fn begin_claim(self, ttl: Duration) -> &'static str {
+        const MOST: usize = 60;
+        static TEXTS: [OnceLock<String>; MOST] = [const { OnceLock::new() }; MOST];
+        if self == Self::Sqlite {
+            return SQLITE_BEGIN;
+        }
+        let seconds = usize::try_from(ttl.as_millis().div_ceil(1000));
+        let seconds = seconds.unwrap_or(MOST).clamp(1, MOST);
+        TEXTS[seconds - 1].get_or_init(|| format!("{}'{seconds}s'", postgres_begin_short!()))
+    }
+
+    /// Commits the claim, and begins the transaction of the body. `None`: the body continues the transaction of the claim.
+    ///
+    /// This commit does not wait for the disk. If a crash loses it, the row has its earlier owner, so the body cannot commit.
+    /// The last setting ends with the transaction. So no receipt is written if the body has ended the transaction itself.
+    pub(super) fn begin(self, isolation: Option<Isolation>) -> Option<&'static str> {
+        macro_rules! begin {
+            ($level:literal) => {
+                Some(concat!(
+                    "SET LOCAL synchronous_commit = off; COMMIT; BEGIN",
+                    $level,
+                    "; SET LOCAL lock_runtime.transaction = 'open'"
+                ))
+            };
+        }
+        match (self, isolation) {
+            (Self::Sqlite, _) => None,
+            (Self::Postgres, None) => begin!(""),
+            (Self::Postgres, Some(Isolation::RepeatableRead)) => {
+                begin!(" ISOLATION LEVEL REPEATABLE READ")
+            }
+            (Self::Postgres, Some(Isolation::Serializable)) => {
+                begin!(" ISOLATION LEVEL SERIALIZABLE")
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The transactions under one lock take turns.
+
+use super::*;
+use futures_util::future::join_all;
+use lock_runtime::distributed_lock;
+use lock_tests::{DEADLINE, eventually, logs};
+use std::pin::pin;
+use tokio::sync::Notify;
+
+#[distributed_lock(key = "account:{account}", ttl = "30s", wait = "1m", database = db, transaction = tx)]
+async fn single(db: &PgPool, account: u32) -> Result<i64, Error> {
+    book(tx, "all", "").await
+}
+
+#[distributed_lock(key = "pay:{account}", ttl = "30s", wait = "1m", database = db, transaction = tx)]
+#[distributed_lock(key = "account:{account}", ttl = "30s", wait = "1m")]
+async fn stacked(db: &PgPool, account: u32) -> Result<i64, Error> {
+    book(tx, "all", "").await
+}
+
+#[distributed_lock(key = "slow", ttl = "30s", database = db, transaction = _tx)]
+async fn slow(db: &PgPool, begun: &Notify, go: &Notify) -> Result<(), Error> {
+    begun.notify_one();
+    go.notified().await;
+    Ok(())
+}
+
+/// Runs `meanwhile` while the call waits. Returns the outcome of the call.
+async fn waiting<T: std::fmt::Debug>(
+    call: impl Future<Output = T>,
+    meanwhile: impl Future<Output = ()>,
+) -> T {
+    let mut call = pin!(call);
+    // Nodes in memory answer at once, so these polls take the call as far as it gets.
+    assert!(lock_tests::dropped_after(1, &mut call).await.is_none());
+    tokio::join!(call, meanwhile).0
+}
+
+#[tokio::test]
+async fn each_transaction_sees_the_earlier_ones() {
+    let ((postgres, db), locks) = (start().await, alone());
+    let all = |_| async {
+        let singles = join_all((0..20).map(|call| single(&db, call % 3)));
+        let stacks = join_all((0..20).map(|call| stacked(&db, call % 3)));
+        let (singles, stacks) = tokio::join!(singles, stacks);
+        singles
+            .into_iter()
+            .chain(stacks)
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let leader = locks.lock("leader").ttl(TTL).run(all);
+    locks.scope(leader).await.unwrap().unwrap();
+    let seen = postgres.query("SELECT count(DISTINCT rows_before) FROM ledger");
+    assert_eq!(seen, "40");
+}
+
+async fn a_queued_call_keeps_no_lock(call: impl AsyncFn(&PgPool, u32) -> Result<i64, Error>) {
+    let ((_postgres, db), locks) = (start().await, alone());
+    let (begun, go) = (Notify::new(), Notify::new());
+    let leader = locks.lock("leader").ttl(TTL).run(|_| async {
+        let queued = async {
+            begun.notified().await;
+            let request = async {
+                for key in ["account:1", "pay:1"] {
+                    drop(locks.lock(key).ttl(TTL).acquire().await.unwrap());
+                }
+                go.notify_one();
+            };
+            waiting(call(&db, 1), request).await
+        };
+        tokio::try_join!(slow(&db, &begun, &go), queued)
+    });
+    locks.scope(leader).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_queued_transaction_keeps_no_lock() {
+    a_queued_call_keeps_no_lock(single).await;
+    a_queued_call_keeps_no_lock(stacked).await;
+}
+
+async fn a_call_waits_without_its_turn(
+    call: impl AsyncFn(&PgPool, u32) -> Result<i64, Error>,
+    busy: &str,
+) {
+    let ((_postgres, db), locks) = (start().await, alone());
+    let held = locks.lock(busy).ttl(TTL).acquire().await.unwrap();
+    let leader = locks.lock("leader").ttl(TTL).run(|_| {
+        waiting(call(&db, 1), async {
+            assert_eq!(call(&db, 2).await.unwrap(), 0);
+            drop(held);
+        })
+    });
+    assert_eq!(locks.scope(leader).await.unwrap().unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_call_that_waits_for_a_lock_has_no_turn() {
+    a_call_waits_without_its_turn(single, "account:1").await;
+    a_call_waits_without_its_turn(stacked, "account:1").await;
+    a_call_waits_without_its_turn(stacked, "pay:1").await;
+}
+
+/// `buffer_unordered` leaves such futures, while the body of its loop runs.
+#[tokio::test]
+async fn a_transaction_that_is_not_polled_is_reported() {
+    #[distributed_lock(key = "item", ttl = "1s", wait = wait, database = db, transaction = _tx)]
+    async fn next(db: &PgPool, wait: Duration) -> Result<(), Error> {
+        Ok(())
+    }
+    logs::capture();
+    let ((_postgres, db), locks) = (start().await, alone());
+    let (begun, go) = (Notify::new(), Notify::new());
+    let batch = locks.lock("batch").name("batch").ttl(TTL).run(|_| async {
+        let mut first = pin!(slow(&db, &begun, &go));
+        tokio::select! {
+            ended = &mut first => panic!("{ended:?}"),
+            () = begun.notified() => {}
+        }
+        let error = lock_error(next(&db, Duration::ZERO).await);
+        assert!(error.to_string().contains("under `batch`"), "{error}");
+        let is_logged = || logs::captured().contains("buffer_unordered");
+        tokio::select! {
+            ended = next(&db, HOUR) => panic!("{ended:?}"),
+            () = eventually(2 * DEADLINE, "the wait is logged", is_logged) => {}
+        }
+    });
+    locks.scope(batch).await.unwrap();
+}
