@@ -3,16 +3,16 @@
 use anyhow::{Context, Result, ensure};
 use sqlx::PgPool;
 
-use crate::payment::{Payment, Receipt, Refusal};
+use super::payment::{Payment, Receipt, Refusal};
 
 /// Commits the attempt, and returns the receipt if the payment is booked already. After `Ok(None)`, the caller may charge.
 ///
-/// The provider's key and the mark of a point of no return last for 24 hours. The limit here has to be shorter, by more
-/// than a call can take. If your provider keeps its keys for less time, lower the limit.
+/// The limit here has to be shorter than the life of the provider's key, by more than a call can take. It suits keys that
+/// last for 6 hours. If your provider keeps its keys for less time, lower the limit.
 pub(crate) async fn attempt(db: &PgPool, payment: &Payment) -> Result<Option<Receipt>> {
     let upsert = sqlx::query_as(concat!(
         "INSERT INTO attempts (id, request) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET id = excluded.id ",
-        "RETURNING request = $2, began > now() - interval '23 hours', (SELECT receipt FROM bookings WHERE id = $1)",
+        "RETURNING request = $2, began > now() - interval '5 hours', (SELECT receipt FROM bookings WHERE id = $1)",
     ));
     let request = serde_json::to_string(payment)?;
     let row = upsert.bind(&payment.id).bind(request).fetch_one(db).await;
@@ -29,14 +29,34 @@ pub(crate) async fn attempt(db: &PgPool, payment: &Payment) -> Result<Option<Rec
     Ok(None)
 }
 
+/// Only one call of a payment gets `Ok`, even if Redis has lost the lock and the mark.
+///
+/// Call it after `point_of_no_return`, because a lost lock then cannot stop the body between this commit and the charge.
+pub(crate) async fn begin_charge(db: &PgPool, payment: &Payment) -> Result<()> {
+    let update = "UPDATE attempts SET charge_began = now() WHERE id = $1 AND charge_began IS NULL";
+    let update = sqlx::query(update).bind(&payment.id);
+    // The pool can return a connection with an open transaction, which a single statement would not commit.
+    let mut tx = db.begin().await?;
+    let is_first = update.execute(&mut *tx).await?.rows_affected() == 1;
+    tx.commit().await?;
+    ensure!(
+        is_first,
+        "payment {} is in doubt, because another call has begun its charge; look it up at the provider",
+        payment.id
+    );
+    Ok(())
+}
+
 /// Two calls can book the same charge. Commit further work together with this row, and only if the row is new.
 pub(crate) async fn book(db: &PgPool, payment: &Payment, receipt: Receipt) -> Result<Receipt> {
+    let mut tx = db.begin().await?;
     sqlx::query("INSERT INTO bookings VALUES ($1, $2, $3, $4) ON CONFLICT (id) DO NOTHING")
         .bind(&payment.id)
         .bind(payment.customer)
         .bind(payment.cents)
         .bind(serde_json::to_string(&receipt)?)
-        .execute(db)
+        .execute(&mut *tx)
         .await?;
+    tx.commit().await?;
     Ok(receipt)
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use lock_runtime::distributed_lock;
 
-use crate::books::{attempt, book};
+use crate::books::{attempt, begin_charge, book};
 use crate::payment::{Payment, Receipt};
 use crate::shop::Shop;
 
@@ -34,6 +34,7 @@ async fn pay_at_most_once(shop: Shop, payment: Payment) -> Result<Receipt> {
         return Ok(receipt);
     }
     lease.point_of_no_return().await?;
+    begin_charge(&shop.db, &payment).await?;
     let receipt = shop.charge(&payment).await?;
     book(&shop.db, &payment, receipt).await
 }

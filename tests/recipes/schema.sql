@@ -10,7 +10,9 @@ CREATE TABLE bookings (
 CREATE TABLE attempts (
     id text PRIMARY KEY,
     request text NOT NULL,
-    began timestamptz NOT NULL DEFAULT now()
+    began timestamptz NOT NULL DEFAULT now(),
+    -- Only for a provider that does not detect repeats. The one call that writes it may charge.
+    charge_began timestamptz
 );
 
 -- These payments are running, or may have a charge without a booking. Look up the old ones at the provider.

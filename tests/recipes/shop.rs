@@ -52,7 +52,7 @@ impl Shop {
         Ok(receipt)
     }
 
-    /// For 24 hours, the provider answers a repeated key with its first receipt.
+    /// For at least 6 hours, the provider answers a repeated key with its first receipt.
     pub(crate) async fn charge_with_key(&self, key: &str, payment: &Payment) -> Result<Receipt> {
         self.call("charge_with_key", key, payment).await
     }

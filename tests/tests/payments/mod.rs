@@ -1,5 +1,6 @@
 //! `on_cancel = finish` and `remember`: a payment survives a hang-up, and a retry gets the first answer.
 
+mod books;
 mod commands;
 mod example;
 mod finish;

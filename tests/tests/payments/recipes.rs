@@ -4,7 +4,7 @@ use super::SECOND;
 use super::provider::{LIMIT, id};
 use super::service::{Backend, Service};
 use futures_util::future::join_all;
-use lock_tests::{DEADLINE, RedisServer, eventually_async};
+use lock_tests::{DEADLINE, Disk, RedisServer, eventually_async};
 
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
@@ -90,6 +90,37 @@ async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
     for payment in ["3:a", "2:late", "3:late"] {
         assert_charged_but_not_booked(&backend, &service, payment).await;
     }
+}
+
+#[tokio::test]
+async fn a_restart_of_the_only_redis_during_the_charge_charges_once() {
+    let backend = Backend::start(1).await;
+    let [first, second] = [(); 2].map(|()| backend.service("axum"));
+    let (process, _second_process) = tokio::join!(first.start(), second.start());
+    backend.provider.hold(Some(process.pid()));
+    let (answer, ()) = tokio::join!(first.pay("3:a", 500), async {
+        backend.provider.until_held(1).await;
+        backend.fleet.servers()[0].restart(Disk::Lose).await;
+        assert_charged_but_not_booked(&backend, &second, "3:a").await;
+        backend.provider.hold(None);
+    });
+    backend.assert_paid_once("3:a", answer).await;
+    let answer = second.retry("3:a").await;
+    backend.assert_paid_once("3:a", answer).await;
+}
+
+#[tokio::test]
+async fn a_retry_after_six_hours_charges_once_even_if_the_provider_has_dropped_its_key() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let _process = service.start().await;
+    backend.provider.lose_answers(true);
+    assert_charged_but_not_booked(&backend, &service, "2:a").await;
+    backend.provider.lose_answers(false);
+    backend.provider.expire_keys();
+    let earlier = "UPDATE attempts SET began = began - interval '6 hours'";
+    backend.postgres.query(earlier);
+    assert_charged_but_not_booked(&backend, &service, "2:a").await;
 }
 
 #[tokio::test]
