@@ -1,0 +1,68 @@
+//! The calls that are measured. This file is compiled once for each version of the library.
+
+use std::time::{Duration, Instant};
+
+use lock_tests::{DEADLINE, eventually_async};
+use sqlx::PgPool;
+
+use super::runtime::{self, LockManager, distributed_lock};
+use crate::{Call, Error};
+
+#[distributed_lock(key = "plain:{name}", ttl = "30s", wait = "10s", manager = locks, crate = runtime)]
+async fn plain(locks: &LockManager, name: &str) -> Result<(), Error> {
+    Ok(())
+}
+
+#[distributed_lock(key = "job:{name}", ttl = "30s", wait = "10s", tick = tick, on_busy = error, manager = locks, crate = runtime)]
+async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
+    Ok(())
+}
+
+#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "10s", remember = "24h", manager = locks, database = db, transaction = tx,
+    crate = runtime)]
+async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64, Error> {
+    let insert = sqlx::query_scalar("INSERT INTO ledger VALUES ($1) RETURNING payment");
+    Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
+}
+
+pub(crate) struct Version {
+    /// It is a part of each key, so the versions do not wait for each other.
+    name: &'static str,
+    locks: LockManager,
+    db: PgPool,
+    calls: u32,
+}
+
+impl Version {
+    pub(crate) async fn connect(
+        name: &'static str,
+        redis: &str,
+        postgres: &str,
+    ) -> Result<Self, Error> {
+        let builder = LockManager::builder().node_timeout(Duration::from_secs(5));
+        let locks = builder.node(redis).build()?;
+        eventually_async(DEADLINE, "Redis answers", || locks.ready()).await;
+        let db = PgPool::connect(postgres).await?;
+        runtime::transaction::create_table(&db).await?;
+        Ok(Self {
+            name,
+            locks,
+            db,
+            calls: 0,
+        })
+    }
+
+    pub(crate) async fn time(&mut self, call: Call) -> Result<Duration, Error> {
+        self.calls += 1;
+        let (locks, db, id) = (self.locks.clone(), self.db.clone(), self.calls);
+        // The reversed bits spread the keys over the whole index, as UUIDs do.
+        let key = format!("{:08x}{}", id.reverse_bits(), self.name);
+        let start = Instant::now();
+        match call {
+            Call::Plain => plain(&locks, self.name).await?,
+            Call::Job => job(&locks, self.name, id).await?,
+            Call::Transaction => assert_eq!(pay(locks, db, key, id).await?, i64::from(id)),
+        }
+        Ok(start.elapsed())
+    }
+}

@@ -1,0 +1,120 @@
+//! Compares the time of a call with that of another commit. Run it with `scripts/compare`, which provides the crate `base`.
+//!
+//! With the feature `same-version`, both sides are this version. That shows the noise, and lets Clippy check these files.
+
+#![allow(clippy::duplicate_mod, reason = "both versions run the same code")]
+
+use std::time::Duration;
+
+use lock_tests::{DEADLINE, Postgres, RedisServer, eventually};
+
+#[path = "."]
+mod old {
+    #[cfg(not(feature = "same-version"))]
+    use base as runtime;
+    #[cfg(feature = "same-version")]
+    use lock_runtime as runtime;
+    pub(crate) mod calls;
+}
+
+#[path = "."]
+mod new {
+    use lock_runtime as runtime;
+    pub(crate) mod calls;
+}
+
+const ROUNDS: usize = 5;
+const TURNS_IN_A_ROUND: usize = 100;
+const CALLS_IN_A_TURN: usize = 10;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+#[derive(Clone, Copy)]
+enum Call {
+    Plain,
+    Job,
+    Transaction,
+}
+
+/// The times of the old version, and of the new one.
+type Times = [Vec<Duration>; 2];
+
+struct Versions(old::calls::Version, new::calls::Version);
+
+impl Versions {
+    /// The versions take turns, so that a slow moment of the machine affects both. Each is first equally often.
+    async fn round(&mut self, call: Call) -> Result<Times, Error> {
+        let mut times = Times::default();
+        for side in [0, 1, 1, 0].into_iter().cycle().take(2 * TURNS_IN_A_ROUND) {
+            for _ in 0..CALLS_IN_A_TURN {
+                times[side].push(match side {
+                    0 => self.0.time(call).await?,
+                    _ => self.1.time(call).await?,
+                });
+            }
+        }
+        Ok(times)
+    }
+
+    async fn print_row(&mut self, name: &str, call: Call) -> Result<(), Error> {
+        // The first round opens connections and prepares statements.
+        self.round(call).await?;
+        let (mut all, mut ratios) = (Times::default(), Vec::new());
+        for _ in 0..ROUNDS {
+            let [old, new] = self.round(call).await?;
+            all[0].extend(&old);
+            all[1].extend(&new);
+            ratios.push(ratio(&old, &new));
+        }
+        ratios.sort_by(f64::total_cmp);
+        let (ratio, lowest, highest) = (ratio(&all[0], &all[1]), ratios[0], ratios[ROUNDS - 1]);
+        let [old, new] = all.map(median_micros);
+        println!(
+            "| {name} | {old:.0} µs | {new:.0} µs | {ratio:.3} | {lowest:.3} to {highest:.3} |"
+        );
+        Ok(())
+    }
+}
+
+/// The median ratio of calls from neighboring turns. It varies less than a ratio of two medians if the machine changes its speed.
+fn ratio(old: &[Duration], new: &[Duration]) -> f64 {
+    let pairs = old.iter().zip(new);
+    let mut ratios: Vec<_> = pairs.map(|(old, new)| new.div_duration_f64(*old)).collect();
+    ratios.sort_by(f64::total_cmp);
+    ratios[ratios.len() / 2]
+}
+
+fn median_micros(mut times: Vec<Duration>) -> f64 {
+    times.sort_unstable();
+    times[times.len() / 2].as_secs_f64() * 1e6
+}
+
+async fn measure() -> Result<(), Error> {
+    let (redis, postgres) = (RedisServer::start(), Postgres::start());
+    postgres.query("CREATE TABLE ledger (payment bigint)");
+    let mut versions = Versions(
+        old::calls::Version::connect("old", &redis.url(), &postgres.url()).await?,
+        new::calls::Version::connect("new", &redis.url(), &postgres.url()).await?,
+    );
+    println!("| median call | the commit | this version | ratio | in {ROUNDS} rounds |");
+    println!("|---|---|---|---|---|");
+    versions.print_row("plain", Call::Plain).await?;
+    versions.print_row("job with `tick`", Call::Job).await?;
+    for fsync in ["off", "on"] {
+        postgres.query(&format!("ALTER SYSTEM SET fsync = {fsync}"));
+        postgres.query("SELECT pg_reload_conf()");
+        eventually(DEADLINE, "the setting applies", || {
+            postgres.query("SHOW fsync") == fsync
+        })
+        .await;
+        let name = format!("transaction with `remember`, `fsync = {fsync}`");
+        versions.print_row(&name, Call::Transaction).await?;
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Error> {
+    // In a task, as the handler of a request is.
+    tokio::spawn(measure()).await?
+}
