@@ -4,7 +4,23 @@ mod stored;
 mod together;
 
 use lock_runtime::{LockError, LockManager};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The path of a program of the last release.
+pub(crate) fn released(program: &str) -> PathBuf {
+    let programs = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../target/released/target/debug"
+    );
+    let path = Path::new(programs).join(program);
+    assert!(
+        path.exists(),
+        "{} is missing: run `scripts/released together`, which builds it",
+        path.display()
+    );
+    path
+}
 
 /// The same call as in `program.rs`, with the key `pay`.
 async fn pay(locks: &LockManager, cents: u64, receipt: &'static str) -> Result<String, LockError> {

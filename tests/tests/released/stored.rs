@@ -1,10 +1,13 @@
 //! This version reads what all releases stored. The values were copied from their servers, so never update them.
 //!
 //! Locks, fencing tokens and markers exist since db00b39, records since 8cbbeeb, and results since ae43821.
+//! Marks and the table exist since 154b3dc.
 
 use super::pay;
-use lock_runtime::{LockError, LockManager, LockStatus};
-use lock_tests::{Fleet, ready};
+use lock_runtime::transaction::create_table;
+use lock_runtime::{LockError, LockManager, LockStatus, distributed_lock};
+use lock_tests::{Fleet, Postgres, ready};
+use sqlx::PgPool;
 use std::time::{Duration, SystemTime};
 
 const LOCK: &str = "b61c30ccbd5e50af3970072377fae3fa pod-a";
@@ -21,6 +24,15 @@ const RESULT: &str = "1 00001798239414272268 v c7d394834e6753277274f4123037eec36
 const RESULT_WITHOUT_VALUE: &str = "1 00001798239414398561 n c7d394834e6753277274f4123037eec361c0f83002097e815df8dec06e62f2fe \
                                     it has 100002 bytes, and max_result_size is 65536";
 const CLEARED_RESULT: &str = "1 00001798239414333541 c - ";
+const MARK: &str = "1 1798281357152450 86400000";
+const TABLE: [&str; 2] = [
+    "CREATE TABLE lock_claims_v1 (key BYTEA PRIMARY KEY, owner BYTEA NOT NULL, receipt BYTEA, \
+     receipt_ends_ms BIGINT NOT NULL DEFAULT 0, expires_ms BIGINT NOT NULL DEFAULT 0)",
+    "CREATE INDEX lock_claims_v1_expires ON lock_claims_v1 (expires_ms)",
+];
+const RESULT_RECEIPT: &str =
+    "1 result b5b9dab59734299072572b4fb49df1accc57928d21ebed8813beff584823cefc \"first\"";
+const RUN_RECEIPT: &str = "1 run 1798159144 691200000 10af0158ef09e27678fd42a57ae11483";
 
 const RESULT_KEY: &str = "{pay}:lock-result";
 const RECORD_KEY: &str = "{job}:lock-record";
@@ -45,6 +57,18 @@ async fn start_with(key: &str, value: &str, millis: u64) -> (Fleet, LockManager)
     ready(&locks).await;
     store(&fleet, key, value, millis);
     (fleet, locks)
+}
+
+async fn database_with(key: &str, receipt: &str) -> (Postgres, PgPool) {
+    let postgres = Postgres::start();
+    postgres.query(&TABLE.join(";"));
+    postgres.query(&format!(
+        "INSERT INTO lock_claims_v1 SELECT '{key}', 'ended', '{receipt}', ends, ends \
+         FROM CAST(extract(epoch FROM now()) * 1000 + {DAY_MS} AS bigint) ends"
+    ));
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    create_table(&db).await.unwrap();
+    (postgres, db)
 }
 
 async fn run_tick(locks: &LockManager, tick: u64) -> Result<(), LockError> {
@@ -111,6 +135,48 @@ async fn a_cleared_result_is_replaced_once() {
     let (_fleet, locks) = start_with(RESULT_KEY, CLEARED_RESULT, DAY_MS).await;
     for receipt in ["second", "again"] {
         assert_eq!(pay(&locks, 900, receipt).await.expect("a result"), "second");
+    }
+}
+
+#[tokio::test]
+async fn a_mark_puts_its_key_in_doubt() {
+    #[distributed_lock(key = "pay", ttl = "60s", remember = "24h", lease = lease)]
+    async fn charge() -> Result<(), LockError> {
+        lease.point_of_no_return().await
+    }
+    let (_fleet, locks) = start_with("{pay}:lock-doubt", MARK, DAY_MS).await;
+    let error = locks.scope(charge()).await.expect_err("there is a mark");
+    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_receipt_is_returned_only_for_its_request() {
+    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, transaction = tx)]
+    async fn book(db: PgPool, cents: u64) -> anyhow::Result<String> {
+        let receipt = sqlx::query_scalar("SELECT 'again'");
+        Ok(receipt.fetch_one(tx).await?)
+    }
+    let (_postgres, db) = database_with("pay", RESULT_RECEIPT).await;
+    let locks = LockManager::in_memory();
+    assert_eq!(locks.scope(book(db.clone(), 500)).await.unwrap(), "first");
+    let error = locks.scope(book(db, 900)).await.unwrap_err().downcast();
+    assert!(matches!(error, Ok(LockError::Conflict { .. })), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_tick_with_a_receipt_is_done_and_the_next_one_commits() {
+    #[distributed_lock(key = "job", ttl = "60s", wait = "60s", tick = tick, database = db, transaction = tx)]
+    async fn job(db: &PgPool, tick: u64) -> anyhow::Result<()> {
+        let insert = sqlx::query("INSERT INTO runs DEFAULT VALUES");
+        insert.execute(tx).await?;
+        Ok(())
+    }
+    let (postgres, db) = database_with("job", RUN_RECEIPT).await;
+    postgres.query("CREATE TABLE runs ()");
+    let locks = LockManager::in_memory();
+    for (tick, runs) in [(TICK, "0"), (TICK + 1, "1")] {
+        locks.scope(job(&db, tick)).await.unwrap();
+        assert_eq!(postgres.query("SELECT count(*) FROM runs"), runs);
     }
 }
 

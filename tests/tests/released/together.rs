@@ -1,27 +1,12 @@
 //! Processes of the last release and of this version use the same servers, as in a rollout.
 
-use super::pay;
+use super::{pay, released};
 use lock_runtime::{LockError, LockRequest};
 use lock_tests::processes::Peer;
 use lock_tests::replicas::Replicas;
 use lock_tests::{DEADLINE, Fleet, Recorder, eventually, eventually_async};
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-
-fn released(program: &str) -> PathBuf {
-    let programs = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../target/released/target/debug"
-    );
-    let path = Path::new(programs).join(program);
-    assert!(
-        path.exists(),
-        "{} is missing: run `scripts/released build`",
-        path.display()
-    );
-    path
-}
 
 fn use_release(command: &mut Command) {
     let mut old = Command::new(released("replica"));

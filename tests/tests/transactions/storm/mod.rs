@@ -1,5 +1,6 @@
 //! Three services and one Redis book a thousand payments, while the services, Redis and PostgreSQL fail.
 
+use crate::released::released;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use lock_tests::http::try_ask;
@@ -8,6 +9,7 @@ use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -29,10 +31,18 @@ const FAULTS: [Fault; 12] = {
     ]
 };
 
+#[derive(Clone, Copy, PartialEq)]
+enum Setup {
+    Direct,
+    Pooler,
+    /// The second service is the last release. It is killed and frozen too.
+    BothVersions,
+}
+
 struct Storm {
     redis: RedisServer,
     database: String,
-    has_pooler: bool,
+    setup: Setup,
     ports: [ReservedPort; 3],
     /// The answers with the status 200.
     answers: RefCell<BTreeMap<usize, Vec<String>>>,
@@ -42,12 +52,17 @@ struct Storm {
 
 impl Storm {
     async fn start(&self, service: usize) -> Peer {
-        let mut command = example("storm_service");
+        let (version, mut command) = if self.setup == Setup::BothVersions && service == 1 {
+            ("released", Command::new(released("examples/storm_service")))
+        } else {
+            ("current", example("storm_service"))
+        };
         command
+            .env("PGAPPNAME", version)
             .env("LISTEN", self.ports[service].address().to_string())
             .env("DATABASE_URL", &self.database)
             .env("LOCK_NODES", self.redis.url())
-            .envs(self.has_pooler.then_some(("POOLER", "yes")));
+            .envs((self.setup == Setup::Pooler).then_some(("POOLER", "yes")));
         let mut process = Peer::start(command);
         process.expect("listening").await;
         process
@@ -102,15 +117,17 @@ impl Storm {
     }
 }
 
-async fn run(has_pooler: bool) {
+async fn run(setup: Setup) {
     let mut postgres = Postgres::start();
-    postgres
-        .query("CREATE TABLE ledger (account int, payment int, rows_before bigint, id bigserial)");
-    let pooler = has_pooler.then(|| postgres.pooler(12));
+    postgres.query(
+        "CREATE TABLE ledger (account int, payment int, rows_before bigint, id bigserial, \
+         version text DEFAULT current_setting('application_name'))",
+    );
+    let pooler = (setup == Setup::Pooler).then(|| postgres.pooler(12));
     let storm = Storm {
         redis: RedisServer::start(),
         database: pooler.as_ref().map_or(postgres.url(), |it| it.url.clone()),
-        has_pooler,
+        setup,
         ports: [(); 3].map(|()| ReservedPort::new()),
         answers: RefCell::default(),
         interrupted: Cell::new(0),
@@ -123,6 +140,10 @@ async fn run(has_pooler: bool) {
 
     let counts = "SELECT count(*), count(DISTINCT payment), count(DISTINCT (account, rows_before)) FROM ledger";
     assert_eq!(postgres.query(counts), "1000|1000|1000");
+    if setup == Setup::BothVersions {
+        let versions = postgres.query("SELECT DISTINCT version FROM ledger ORDER BY version");
+        assert_eq!(versions, "current\nreleased");
+    }
     let booked = postgres.query("SELECT id FROM ledger ORDER BY payment");
     for (payment, id) in booked.lines().enumerate() {
         let answers = &storm.answers.borrow()[&payment];
@@ -134,13 +155,20 @@ async fn run(has_pooler: bool) {
 }
 
 mod heavy {
+    use super::{Setup, run};
+
     #[tokio::test]
     async fn each_payment_is_booked_once() {
-        super::run(false).await;
+        run(Setup::Direct).await;
     }
 
     #[tokio::test]
     async fn each_payment_is_booked_once_behind_pgbouncer() {
-        super::run(true).await;
+        run(Setup::Pooler).await;
+    }
+
+    #[tokio::test]
+    async fn both_versions_share_the_table_and_book_each_payment_once() {
+        run(Setup::BothVersions).await;
     }
 }
