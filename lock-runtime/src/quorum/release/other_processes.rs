@@ -3,7 +3,8 @@
 //! Most keys are never used again, so no release would remove them. That is why the table has a fixed size, and a lock
 //! replaces the one in its place.
 
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::fmt;
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use crate::key::LockKey;
@@ -15,9 +16,20 @@ const LONGEST: Duration = Duration::from_secs(300);
 /// How many locks are remembered.
 const MOST: u16 = 4096;
 
-/// See the [module](self). The table exists from the first report on.
-#[derive(Debug, Default)]
-pub(crate) struct OtherProcesses(OnceLock<Box<[Entry]>>);
+/// See the [module](self). The table is created with its manager, because the first report can come at any later time.
+pub(crate) struct OtherProcesses(Box<[Entry]>);
+
+impl Default for OtherProcesses {
+    fn default() -> Self {
+        Self((0..MOST).map(|_| Entry::default()).collect())
+    }
+}
+
+impl fmt::Debug for OtherProcesses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OtherProcesses").finish_non_exhaustive()
+    }
+}
 
 type Entry = Mutex<Option<Reported>>;
 
@@ -32,10 +44,6 @@ impl OtherProcesses {
     /// Records the answer of a node to a release. Waiting processes are known to one node, so only that node can report
     /// that there are none any more.
     pub(in crate::quorum) fn record(&self, key: &LockKey, node: usize, others_wait: bool) {
-        if others_wait {
-            self.0
-                .get_or_init(|| (0..MOST).map(|_| Entry::default()).collect());
-        }
         let Some((key, mut place)) = self.place(key) else {
             return;
         };
@@ -55,9 +63,8 @@ impl OtherProcesses {
     }
 
     fn place(&self, key: &LockKey) -> Option<(u64, MutexGuard<'_, Option<Reported>>)> {
-        let places = self.0.get()?;
         let key = key.digest();
-        let place = &places[usize::try_from(key % u64::from(MOST)).ok()?];
+        let place = &self.0[usize::try_from(key % u64::from(MOST)).ok()?];
         Some((key, place.locked()))
     }
 }
