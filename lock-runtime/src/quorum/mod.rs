@@ -66,6 +66,7 @@ use round::Round;
 use rules::ranking;
 use rules::votes::{Decision, majority};
 use startup::bootstrap;
+use stored::mark::Withdrawals;
 use stored::reserved_memory::ReservedMemory;
 
 /// The nodes of a manager, and everything that a request to them needs.
@@ -87,6 +88,7 @@ pub(crate) struct Quorum {
     backlogs: Backlogs,
     pub(crate) background: Background,
     retries: Retries,
+    withdrawals: Withdrawals,
     tokens: Tokens,
     pub(crate) reserved_memory: ReservedMemory,
     pub(crate) other_processes: OtherProcesses,
@@ -159,6 +161,7 @@ impl Quorum {
             backlogs: Backlogs::new(nodes.len(), window(node_timeout)),
             background: Background::default(),
             retries: Retries::new(nodes.len()),
+            withdrawals: Withdrawals::new(nodes.len()),
             nodes,
             node_timeout,
             prefix: prefix.into(),

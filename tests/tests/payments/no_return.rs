@@ -2,7 +2,7 @@
 
 use super::{HOUR, TTL};
 use lock_runtime::{LockError, LockManager, distributed_lock};
-use lock_tests::{DEADLINE, Fleet, eventually, logs};
+use lock_tests::{DEADLINE, Fleet, Mode, eventually, logs};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -80,6 +80,40 @@ async fn a_mark_that_is_not_confirmed_is_taken_back() {
     assert!(paid.await.unwrap().unwrap_err().is_outage());
     locks.shutdown(HOUR).await;
     assert_eq!(fleet.nodes_with(MARK), 0);
+}
+
+#[tokio::test]
+async fn a_mark_is_taken_back_after_an_outage_that_is_longer_than_the_ttl() {
+    const SHORT: std::time::Duration = std::time::Duration::from_secs(3);
+    let fleet = Arc::new(Fleet::start(3).behind_proxies());
+    let (locks, servers) = (fleet.patient_manager().await, Arc::clone(&fleet));
+    let lock = || locks.lock("k").ttl(SHORT).wait(DEADLINE).remember(HOUR);
+    let set = |fleet: &Fleet, mode: Mode| {
+        for proxy in &fleet.proxies()[1..] {
+            proxy.set(mode.clone());
+        }
+    };
+    let paid = lock().run(move |lease| async move {
+        eventually(DEADLINE, "all nodes have the lock", || {
+            servers.nodes_with("k") == 3
+        })
+        .await;
+        set(&servers, Mode::DropAnswers);
+        let breaking = async {
+            eventually(DEADLINE, "all nodes have the mark", || {
+                servers.nodes_with(MARK) == 3
+            })
+            .await;
+            set(&servers, Mode::Refuse);
+        };
+        tokio::join!(lease.point_of_no_return(), breaking).0
+    });
+    assert!(!matches!(paid.await, Ok(Ok(_))));
+    tokio::time::sleep(SHORT + SHORT / 3).await;
+    assert_eq!(fleet.nodes_with(MARK), 2);
+    set(&fleet, Mode::Pass);
+    let retry = lock().run(|lease| async move { lease.point_of_no_return().await });
+    retry.await.unwrap().expect("there is no doubt");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
-//! A point of no return whose requests are late.
+//! A point of no return whose requests are late, or whose links break.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,6 +24,24 @@ struct Connection {
     node: Arc<MemoryNode>,
     is_late: fn(&Action) -> bool,
     late: Mutex<Vec<(Arc<Request>, ReplyTo)>>,
+    /// The node executes the next mark, and the link breaks before the answer.
+    breaks_behind_mark: AtomicBool,
+    is_broken: AtomicBool,
+    /// The deletions of marks that have met the broken link.
+    failed_deletions: AtomicUsize,
+}
+
+impl Connection {
+    fn new(node: Arc<MemoryNode>, is_late: fn(&Action) -> bool) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            is_late,
+            late: Mutex::default(),
+            breaks_behind_mark: AtomicBool::new(false),
+            is_broken: AtomicBool::new(false),
+            failed_deletions: AtomicUsize::new(0),
+        })
+    }
 }
 
 impl fmt::Debug for Connection {
@@ -37,6 +56,17 @@ impl Node for Connection {
     }
 
     fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+        if matches!(request.action, Action::Mark { .. })
+            && self.breaks_behind_mark.swap(false, SeqCst)
+        {
+            self.node.send(request, ReplyTo::future(reply.node()).0);
+            self.is_broken.store(true, SeqCst);
+        }
+        if self.is_broken.load(SeqCst) {
+            let is_deletion = matches!(request.action, Action::Unmark(_));
+            self.failed_deletions.fetch_add(is_deletion.into(), SeqCst);
+            return reply.send(Err("the link is broken".into()));
+        }
         if !(self.is_late)(&request.action) {
             return self.node.send(request, reply);
         }
@@ -71,12 +101,20 @@ impl Node for Connection {
     }
 }
 
-/// Runs a body that only passes its point of no return.
-async fn pass(connections: [Arc<Connection>; 3]) -> Result<(), LockError> {
+fn manager(connections: [Arc<Connection>; 3]) -> LockManager {
     let nodes = connections.map(|node| -> Arc<dyn Node> { node }).into();
     let quorum = Quorum::new(nodes, 10 * TTL, "", Fences::default(), Runtime::of_caller());
     let inner = Arc::new(ManagerInner::new(quorum, TTL));
-    let request = LockManager { inner }.lock("k").ttl(TTL).extend(false);
+    LockManager { inner }
+}
+
+async fn pass(connections: [Arc<Connection>; 3]) -> Result<(), LockError> {
+    pass_with(&manager(connections), "k").await
+}
+
+/// Runs a body that only passes its point of no return.
+async fn pass_with(locks: &LockManager, key: &str) -> Result<(), LockError> {
+    let request = locks.lock(key).ttl(TTL).extend(false);
     let request = request.on_lost(OnLost::Continue).remember(3600 * TTL);
     let body = |lease: Arc<Lease>| async move { lease.point_of_no_return().await };
     request.run(body).await?.map(drop)
@@ -85,13 +123,7 @@ async fn pass(connections: [Arc<Connection>; 3]) -> Result<(), LockError> {
 #[tokio::test(start_paused = true)]
 async fn a_body_whose_lease_ends_before_the_answers_does_not_pass() {
     let nodes: [_; 3] = std::array::from_fn(|_| Arc::new(MemoryNode::new()));
-    let to = |node: usize, is_late| {
-        Arc::new(Connection {
-            node: Arc::clone(&nodes[node]),
-            is_late,
-            late: Mutex::default(),
-        })
-    };
+    let to = |node: usize, is_late| Connection::new(Arc::clone(&nodes[node]), is_late);
     let is_mark = |action: &Action| matches!(action, Action::Mark { .. });
     let is_release = |action: &Action| matches!(action, Action::Release { .. });
 
@@ -109,4 +141,86 @@ async fn a_body_whose_lease_ends_before_the_answers_does_not_pass() {
     }
     let first = first.await.unwrap();
     assert!(matches!(first, Err(LockError::Lost { .. })), "{first:?}");
+}
+
+fn links() -> [Arc<Connection>; 3] {
+    std::array::from_fn(|_| Connection::new(Arc::new(MemoryNode::new()), |_| false))
+}
+
+fn heal(links: &[Arc<Connection>]) {
+    for link in links {
+        link.is_broken.store(false, SeqCst);
+    }
+}
+
+/// Two of three links break behind the mark of this key.
+async fn leave_mark(locks: &LockManager, links: &[Arc<Connection>; 3], key: &str) {
+    heal(links);
+    for link in &links[1..] {
+        link.breaks_behind_mark.store(true, SeqCst);
+    }
+    let passed = pass_with(locks, key).await;
+    assert!(passed.is_err_and(|error| error.is_outage()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_passes_as_soon_as_the_links_are_back() {
+    let links = links();
+    let locks = manager(links.clone());
+    for (key, outage) in [("short", TTL), ("long", 3000 * TTL)] {
+        leave_mark(&locks, &links, key).await;
+        sleep(outage).await;
+        heal(&links);
+        pass_with(&locks, key).await.expect("there is no doubt");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_marks_cost_little_in_an_outage_and_are_gone_after_it() {
+    let links = links();
+    let locks = manager(links.clone());
+    let keys: Vec<_> = (0..300).map(|key| format!("k{key}")).collect();
+    for key in &keys {
+        leave_mark(&locks, &links, key).await;
+    }
+    sleep(2 * TTL).await;
+    links[1].failed_deletions.store(0, SeqCst);
+    sleep(100 * TTL).await;
+    let sent = links[1].failed_deletions.load(SeqCst);
+    assert!(sent < 1000, "{sent} requests in 100 s");
+    heal(&links);
+    sleep(TTL).await;
+    let other = manager(links);
+    for key in &keys {
+        pass_with(&other, key).await.expect("there is no doubt");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mark_is_given_up_when_it_has_expired() {
+    let links = links();
+    let locks = manager(links.clone());
+    leave_mark(&locks, &links, "k").await;
+    sleep(3601 * TTL).await;
+    links[1].failed_deletions.store(0, SeqCst);
+    sleep(100 * TTL).await;
+    assert_eq!(links[1].failed_deletions.load(SeqCst), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mark_delays_a_shutdown_and_keeps_a_dropped_manager_for_one_ttl() {
+    for shuts_down in [false, true] {
+        let links = links();
+        let locks = manager(links.clone());
+        leave_mark(&locks, &links, "k").await;
+        let over = tokio::time::Instant::now() + 2 * TTL;
+        if shuts_down {
+            locks.shutdown(3600 * TTL).await;
+            assert!(tokio::time::Instant::now() < over);
+        }
+        let quorum = Arc::downgrade(&locks.inner.quorum);
+        drop(locks);
+        tokio::time::sleep_until(over).await;
+        assert_eq!(quorum.strong_count(), 0);
+    }
 }

@@ -9,11 +9,10 @@
 //! A mark has the fencing token of its function. So a late deletion never hits the mark of a later function, and a mark from before
 //! a clearing does not count.
 
-use std::ops::RangeInclusive;
+mod withdrawals;
+
 use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::time::{sleep, timeout};
 
 use super::Found;
 use crate::error::{LockError, Vote};
@@ -22,10 +21,8 @@ use crate::node::{Action, Answer, Ownership, Request};
 use crate::quorum::replies::{Count, Inbox, Reply, count};
 use crate::quorum::rules::votes::majority;
 use crate::quorum::{Grant, Quorum};
-use crate::util::time::Backoff;
 
-/// The pauses before a mark is taken back again.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+pub(in crate::quorum) use withdrawals::Withdrawals;
 
 /// The marks of one key, as its holder sees them.
 #[derive(Clone, Debug)]
@@ -63,7 +60,8 @@ impl Marks {
         life: Duration,
         check_lease: impl FnOnce() -> Result<(), LockError>,
     ) -> Result<(), LockError> {
-        let mut unconfirmed = Unconfirmed(Some(self.clone()));
+        let mut unconfirmed = Unconfirmed(Some(self.clone()), life);
+        self.quorum.withdrawals.send_now(&self.quorum, &self.key);
         let (token, cleared) = (self.token, self.cleared);
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
             is_stored(replies) || doubt(replies).is_some()
@@ -75,7 +73,6 @@ impl Marks {
                 cleared,
                 life,
             },
-            |_| true,
         );
         inbox.enough().await;
         inbox.read(|replies| match doubt(replies) {
@@ -95,39 +92,14 @@ impl Marks {
     /// confirmed that. A mark that stays only causes doubt.
     pub(crate) async fn delete(self) -> bool {
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), is_deleted);
-        self.unmark(&inbox, 0..=self.token);
+        self.send(&inbox, Action::Unmark(0..=self.token));
         inbox.enough().await;
         inbox.read(is_deleted)
     }
 
-    /// Repeats the request for up to one TTL, because one node with the mark is enough for doubt.
-    async fn take_back(&self) {
-        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |_| false);
-        let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
-        let all = async {
-            loop {
-                self.unmark(&inbox, self.token..=self.token);
-                inbox.all().await;
-                if inbox.read(|replies| count(replies, Result::is_err)) == 0
-                    || self.quorum.lifecycle.is_stopped()
-                {
-                    return;
-                }
-                sleep(backoff.next()).await;
-            }
-        };
-        drop(timeout(self.ttl, all).await);
-    }
-
-    fn unmark(&self, inbox: &Arc<Inbox<Count>>, tokens: RangeInclusive<u64>) {
-        self.send(inbox, Action::Unmark(tokens), |reply| {
-            !matches!(reply, Some(Ok(_)))
-        });
-    }
-
-    fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action, chosen: fn(&Reply) -> bool) {
+    fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action) {
         let request = Request::new(&self.owner, action, self.quorum.deadline());
-        inbox.send(&self.quorum.nodes, &request, |_, reply| chosen(reply));
+        inbox.send(&self.quorum.nodes, &request, |_, _| true);
     }
 
     fn not_stored(&self, replies: &[Reply]) -> LockError {
@@ -161,18 +133,13 @@ fn doubt(replies: &[Reply]) -> Option<Duration> {
     })
 }
 
-/// Takes the mark back when it is dropped. A shutdown waits for that as for a held lock.
-struct Unconfirmed(Option<Marks>);
+/// Takes the mark back when it is dropped. The time is the life of the mark.
+struct Unconfirmed(Option<Marks>, Duration);
 
 impl Drop for Unconfirmed {
     fn drop(&mut self) {
         if let Some(marks) = self.0.take() {
-            let quorum = Arc::clone(&marks.quorum);
-            quorum.lifecycle.grants.enter();
-            quorum.runtime.spawn(async move {
-                marks.take_back().await;
-                marks.quorum.lifecycle.grants.leave();
-            });
+            marks.take_back(self.1);
         }
     }
 }

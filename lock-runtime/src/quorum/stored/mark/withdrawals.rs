@@ -1,0 +1,205 @@
+//! Takes a mark back until each node has confirmed that, or until the mark has expired. One node with the mark is enough for doubt.
+//!
+//! One task for each node repeats the requests. A node that is down gets one request after each pause, for all its marks together.
+//! The tasks do not keep their manager alive.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use futures_util::future::{join_all, select};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::Marks;
+use crate::key::LockKey;
+use crate::node::{Action, Ownership, ReplyTo, Request};
+use crate::quorum::{Origin, Quorum, window};
+use crate::util::mutex::Locked;
+use crate::util::time::Backoff;
+
+/// How many marks wait for one node. A further mark gets only one request.
+const MOST: usize = 1 << 14;
+
+/// How many marks of its key a call takes back before it stores its own. The oldest are enough, because they keep later ones out.
+const MOST_OF_KEY: usize = 16;
+
+/// The pauses before marks are taken back again.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+
+/// The hash of the key, and the fencing token of the mark.
+type Position = (u64, u64);
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(in crate::quorum) struct Withdrawals(Vec<Arc<Mutex<Queue>>>);
+
+#[derive(Debug, Default)]
+struct Queue {
+    marks: BTreeMap<Position, Arc<Withdrawal>>,
+    /// The task has the strong reference. So a task whose runtime has ended is replaced.
+    task: Weak<()>,
+}
+
+#[derive(Debug)]
+struct Withdrawal {
+    position: Position,
+    owner: Arc<Ownership>,
+    expires: Instant,
+    /// Is dropped when the mark is in no queue any more.
+    _waiting: oneshot::Sender<()>,
+}
+
+impl Marks {
+    /// For one TTL, this keeps the manager alive, and a shutdown waits for it as for a held lock.
+    pub(super) fn take_back(self, life: Duration) {
+        let quorum = Arc::clone(&self.quorum);
+        // In a forked process, a mutex may be locked forever.
+        if quorum.runtime.was_forked() {
+            return;
+        }
+        let (now, (waiting, confirmed)) = (quorum.runtime.now(), oneshot::channel());
+        let mark = Arc::new(Withdrawal {
+            position: (self.key.digest(), self.token),
+            owner: self.owner,
+            expires: now.checked_add(life).unwrap_or(now),
+            _waiting: waiting,
+        });
+        let nodes = 0..quorum.nodes.len();
+        let first = nodes.map(|node| {
+            Withdrawals::add(&quorum, node, &mark);
+            mark.send(&quorum, node)
+        });
+        let first = join_all(first);
+        quorum.lifecycle.grants.enter();
+        quorum.runtime.spawn(async move {
+            let lifecycle = &self.quorum.lifecycle;
+            let all = async {
+                first.await;
+                select(confirmed, pin!(lifecycle.refuses(Origin::Running))).await;
+            };
+            drop(timeout(self.ttl, all).await);
+            lifecycle.grants.leave();
+        });
+    }
+}
+
+impl Withdrawals {
+    pub(in crate::quorum) fn new(nodes: usize) -> Self {
+        Self((0..nodes).map(|_| Arc::default()).collect())
+    }
+
+    /// Sends the waiting requests of this key. Otherwise a retry would find an old mark of this process.
+    pub(super) fn send_now(&self, quorum: &Quorum, key: &LockKey) {
+        let hash = key.digest();
+        for (node, queue) in self.0.iter().enumerate() {
+            let marks: Vec<_> = {
+                let queue = queue.locked();
+                let marks = queue.marks.range((hash, 0)..=(hash, u64::MAX));
+                marks
+                    .take(MOST_OF_KEY)
+                    .map(|(_, mark)| Arc::clone(mark))
+                    .collect()
+            };
+            for mark in marks {
+                drop(mark.send(quorum, node));
+            }
+        }
+    }
+
+    fn add(quorum: &Arc<Quorum>, node: usize, mark: &Arc<Withdrawal>) {
+        let mut queue = quorum.withdrawals.0[node].locked();
+        if queue.marks.len() < MOST {
+            queue.marks.insert(mark.position, Arc::clone(mark));
+        }
+        if queue.task.strong_count() == 0 {
+            let task = Arc::new(());
+            queue.task = Arc::downgrade(&task);
+            drop(queue);
+            quorum
+                .runtime
+                .spawn(repeat(Arc::downgrade(quorum), node, task));
+        }
+    }
+}
+
+impl Withdrawal {
+    /// Sends the request at once. The future removes the mark from the queue of the node, and returns whether it was confirmed.
+    fn send(&self, quorum: &Quorum, node: usize) -> impl Future<Output = bool> + use<> {
+        let position @ (_, token) = self.position;
+        let request = Request::new(
+            &self.owner,
+            Action::Unmark(token..=token),
+            quorum.deadline(),
+        );
+        let (reply, answer) = ReplyTo::future(node);
+        quorum.nodes[node].send(&request, reply);
+        let queue = Arc::clone(&quorum.withdrawals.0[node]);
+        async move {
+            let is_confirmed = matches!(answer.await, Ok(Ok(_)));
+            if is_confirmed {
+                queue.locked().marks.remove(&position);
+            }
+            is_confirmed
+        }
+    }
+}
+
+/// Empties the queue of one node. It goes through the marks in a circle, because a Cluster can fail for only some keys.
+async fn repeat(quorum: Weak<Quorum>, node: usize, _task: Arc<()>) {
+    let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
+    let (mut last, mut answers) = (Position::default(), false);
+    loop {
+        if !answers {
+            sleep(backoff.next()).await;
+        }
+        let sent = {
+            let Some(quorum) = quorum.upgrade() else {
+                return;
+            };
+            let now = quorum.runtime.now();
+            let mut queue = quorum.withdrawals.0[node].locked();
+            queue.marks.retain(|_, mark| now < mark.expires);
+            if queue.marks.is_empty() {
+                *queue = Queue::default();
+                return;
+            }
+            let room = if answers {
+                window(quorum.node_timeout)
+            } else {
+                1
+            };
+            let later = queue.marks.range((Excluded(last), Unbounded));
+            let marks = later.chain(queue.marks.range(..=last)).take(room);
+            let marks: Vec<_> = marks.map(|(_, mark)| Arc::clone(mark)).collect();
+            drop(queue);
+            last = marks.last().map_or(last, |mark| mark.position);
+            join_all(marks.iter().map(|mark| mark.send(&quorum, node)))
+        };
+        answers = sent.await.contains(&true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LockManager;
+
+    #[tokio::test]
+    async fn a_bounded_number_waits_for_each_node() {
+        let quorum = Arc::clone(&LockManager::in_memory().inner.quorum);
+        let owner = Ownership::new("k".into(), quorum.tokens.fresh(None).unwrap());
+        for token in 0..=MOST as u64 {
+            let mark = Withdrawal {
+                position: (0, token),
+                owner: Arc::clone(&owner),
+                expires: quorum.runtime.now(),
+                _waiting: oneshot::channel().0,
+            };
+            Withdrawals::add(&quorum, 0, &Arc::new(mark));
+        }
+        assert_eq!(quorum.withdrawals.0[0].locked().marks.len(), MOST);
+    }
+}
