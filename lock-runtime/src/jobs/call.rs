@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{LastRun, LockError};
+use crate::lease::nesting::InnerCall;
 use crate::lease::{Lease, LeaseInner};
 use crate::manager::ManagerInner;
 use crate::node::{Counts, Kept, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::Window;
+use crate::quorum::rules::validity::drift;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{CALL_LINES, CallMetrics};
 use crate::util::wall_clock::span;
@@ -39,10 +41,18 @@ async fn acquire(
     attempts: &mut u32,
 ) -> Result<Lease, NotAcquired> {
     let reports = Reports::current();
-    let options = match &reports {
+    let mut options = match &reports {
         Some(reports) => reports.admit(checked)?,
         None => checked?,
     };
+    let inner_call = InnerCall::begin(&options);
+    if inner_call.is_some() {
+        // The holder may be an earlier run of the outer job that was killed. Its last renewal may still have been on its way.
+        let margin = drift(options.ttl).saturating_add(manager.quorum.node_timeout);
+        options.wait = options
+            .wait
+            .map(|wait| wait.max(options.ttl.saturating_add(margin)));
+    }
     let runtime = &manager.quorum.runtime;
     let began = runtime.now();
     metrics.first_overdue(|| options.first_overdue(manager.quorum.wall_clock.now()));
@@ -62,7 +72,7 @@ async fn acquire(
     if let Some(reports) = &call.reports {
         reports.add(manager, &call.options, &acquired);
     }
-    match acquired {
+    let acquired = match acquired {
         Ok(lease) => {
             if let Some(last) = lease.inner().last_run() {
                 note_success(manager, &call.options, &(&last).into());
@@ -74,6 +84,35 @@ async fn acquire(
             Err(call.skipped(&last).with_elapsed(elapsed).into())
         }
         Err(error) => Err(error),
+    };
+    if let Some(inner_call) = inner_call {
+        report_to_outer_jobs(inner_call, call.options.name, &acquired);
+    }
+    acquired
+}
+
+fn report_to_outer_jobs(
+    call: InnerCall,
+    name: &'static str,
+    acquired: &Result<Lease, NotAcquired>,
+) {
+    match acquired {
+        Ok(lease) => call.run_under(lease.inner()),
+        Err(NotAcquired::Refused(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
+            call.settle();
+        }
+        Err(NotAcquired::Refused(LockError::Busy { .. })) => {
+            if let Some(left_out) = CALL_LINES.may_log(name, "busy inside") {
+                let outer = call.outer;
+                tracing::warn!(
+                    name,
+                    outer,
+                    left_out,
+                    "a job inside a job is still busy after its wait"
+                );
+            }
+        }
+        Err(_) => {}
     }
 }
 
@@ -192,6 +231,17 @@ pub(crate) fn note_success(manager: &ManagerInner, options: &LockOptions, last: 
 /// The body under this lease has returned.
 pub(crate) fn ended(lease: &LeaseInner) {
     let options = &lease.options;
+    lease.settle_inner_call();
+    if let Some(inner) = lease.nesting.unfinished()
+        && let Some(left_out) = CALL_LINES.may_log(options.name, "unfinished inside")
+    {
+        tracing::warn!(
+            name = options.name,
+            inner,
+            left_out,
+            "job has ended, but is no success until the job inside it has finished"
+        );
+    }
     if lease.has_succeeded() {
         let due = options.schedule.and_then(Schedule::due);
         lease

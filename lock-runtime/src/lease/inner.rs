@@ -11,6 +11,7 @@ use futures_util::task::AtomicWaker;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, Semaphore};
 
+use super::nesting::Nesting;
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use crate::error::{Listed, LockError, NodeVote};
@@ -36,6 +37,7 @@ pub(crate) struct LeaseInner {
     expiry: Arc<Expiry>,
     pub(super) renewer: Arc<Renewer>,
     pub(super) ticket: Ticket,
+    pub(crate) nesting: Nesting,
     state: Mutex<State>,
     is_released: AtomicBool,
     /// The function has succeeded.
@@ -109,6 +111,7 @@ impl LeaseInner {
             expiry,
             ticket: renewer.next_ticket(),
             renewer,
+            nesting: Nesting::default(),
             state: Mutex::new(State {
                 grants,
                 ..State::default()
@@ -267,9 +270,11 @@ impl LeaseInner {
         self.state().grants.first()?.1.last_run().cloned()
     }
 
-    /// Whether it was held for a job that has succeeded.
+    /// Whether it was held for a job that has succeeded, together with the jobs inside it.
     pub(crate) fn has_succeeded(&self) -> bool {
-        self.options.schedule.is_some() && self.has_succeeded.load(Ordering::Acquire)
+        self.options.schedule.is_some()
+            && self.has_succeeded.load(Ordering::Acquire)
+            && self.nesting.unfinished().is_none()
     }
 
     /// Wakes this task when the lease ends.

@@ -2,6 +2,7 @@
 
 pub(crate) mod current;
 mod inner;
+pub(crate) mod nesting;
 mod no_return;
 mod pacing;
 mod renewer;

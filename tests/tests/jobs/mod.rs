@@ -6,6 +6,7 @@ mod every;
 mod lead;
 mod methods;
 mod mistakes;
+mod nested;
 mod pods;
 mod recipes;
 mod records;

@@ -96,7 +96,10 @@ impl Plan {
         let clock = &report.manager.quorum.wall_clock;
         Some(match (&report.acquired, schedule) {
             (Ok((lease, _)), _) if !lease.has_succeeded() => {
-                self.failed(report, schedule, attempts, failure)
+                let inner = lease.nesting.unfinished();
+                let inner =
+                    inner.map(|name| format!("the job `{name}` inside it has not finished"));
+                self.failed(report, schedule, attempts, failure.or(inner.as_deref()))
             }
             (Ok((_, last)), Schedule::Every(every)) => {
                 self.failures = None;

@@ -9,6 +9,7 @@ fn the_page_prints_these_recipes() {
         include_str!("exclusive.rs"),
         include_str!("leader.rs"),
         include_str!("month.rs"),
+        include_str!("tenants.rs"),
     ] {
         assert!(page.contains(recipe), "{recipe}");
     }
@@ -160,5 +161,45 @@ mod leader {
         TAKES.set(DAY);
         until("01 00:02").await;
         assert_eq!(begun().last().expect("a term"), "01 00:01");
+    }
+}
+
+mod tenants {
+    use lock_tests::processes::{Peer, example};
+    use lock_tests::{DEADLINE, Fleet, Postgres, eventually_async};
+
+    /// 03:00 on 1 January 2025.
+    const DUE: &str = "1735700400";
+
+    #[tokio::test]
+    async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
+        let (fleet, postgres) = (Fleet::start(1), Postgres::start());
+        let locks = fleet.patient_manager().await;
+        postgres.query("CREATE TABLE tenants AS SELECT generate_series(1, 5) AS id");
+        postgres.query("CREATE TABLE invoices (tenant int)");
+        let replica = |hangs_at| {
+            let mut command = example("tenants_service");
+            command.env("LOCK_NODES", fleet.lock_nodes());
+            command.env("DATABASE_URL", postgres.url());
+            command.env("NOW", DUE).env("HANGS_AT", hangs_at);
+            Peer::start(command)
+        };
+        let mut first = replica("3");
+        first.expect("hanging").await;
+        first.kill();
+        // Either lock can expire first. If it is the outer one, the next replica finds the tenant busy.
+        let _: i64 = fleet.servers()[0].command(&["PEXPIRE", "cron:billing", "1"]);
+        let _second = replica("none");
+        eventually_async(DEADLINE * 3, "the night has succeeded", || async {
+            locks
+                .inspect("cron:billing")
+                .await
+                .unwrap()
+                .last_run
+                .is_some()
+        })
+        .await;
+        let billed = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM invoices";
+        assert_eq!(postgres.query(billed), "1 2 3 4 5");
     }
 }
