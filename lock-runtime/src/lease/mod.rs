@@ -2,6 +2,7 @@
 
 pub(crate) mod current;
 mod inner;
+pub(crate) mod inner_jobs;
 mod nesting;
 mod no_return;
 mod pacing;

@@ -128,9 +128,9 @@ impl<S: Session> Transaction<S> {
             let lease = Arc::clone(guard.held());
             let ended = self.end(lease.inner(), result).await;
             drop(self);
-            guard.ended(ended.is_ok());
             match &ended {
                 Ok(()) => {
+                    guard.ended(true);
                     lease.inner().metrics.result(ResultOutcome::Fresh);
                     let marks = lease
                         .inner()
