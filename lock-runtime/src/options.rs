@@ -14,7 +14,6 @@ use crate::quorum::rules::validity;
 use crate::quorum::{Origin, Schedule, Tick};
 use crate::telemetry::SETTING_LINES;
 
-/// See the [module](self).
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(crate) struct LockOptions {
@@ -90,7 +89,7 @@ pub(crate) struct Remembering {
     /// How long the nodes keep the result.
     pub(crate) life: Duration,
     /// The hash of the request, or why there is none.
-    pub(crate) request: Option<Result<Box<[u8]>, Arc<str>>>,
+    pub(crate) request_hash: Option<Result<Box<[u8]>, Arc<str>>>,
     /// The template of the key, with `*` for each placeholder.
     pub(crate) template: Option<&'static str>,
 }
@@ -205,7 +204,9 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
     }
 
     fn fault_of_remember(&self) -> Option<String> {
-        let Remembering { life, request, .. } = self.remember.as_deref()?;
+        let Remembering {
+            life, request_hash, ..
+        } = self.remember.as_deref()?;
         if self.keys.len() > 1 {
             Some(
                 "`remember` works with one key; acquire the other locks around this call"
@@ -221,7 +222,7 @@ reason: "`on_cancel = finish` needs a tokio runtime; call the function in one, o
                 "`remember` is {life:?}, but must be at least {SHORTEST_PERIOD:?} and at most a year"
             ))
         } else {
-            let error = request.as_ref()?.as_ref().err()?;
+            let error = request_hash.as_ref()?.as_ref().err()?;
             Some(format!("`request` cannot be serialized: {error}"))
         }
     }

@@ -21,7 +21,6 @@ use tokio::sync::oneshot;
 use crate::telemetry::never_report_here;
 use crate::util::time;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Runtime {
     follows_caller: bool,

@@ -10,7 +10,7 @@ use super::Acquirer;
 use super::release_watch::ReleaseWatch;
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
-use crate::local_queue::{QueuePermit, Until, handover};
+use crate::local_queue::{Turn, Until, handover};
 use crate::node::Remaining;
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Strategy, Wanted, longest_attempt};
@@ -19,7 +19,6 @@ use crate::quorum::{Grant, NotAcquired, Strategy, Wanted, longest_attempt};
 /// trip, and costs the others one more command.
 const EXPECT_BUSY: u8 = 64;
 
-/// See the [module](self).
 pub(super) struct Attempts<'a> {
     acquirer: &'a Acquirer,
     options: &'a LockOptions,
@@ -49,36 +48,36 @@ impl<'a> Attempts<'a> {
 
     pub(super) async fn run(
         mut self,
-        mut permits: PerKey<QueuePermit>,
-    ) -> Result<PerKey<(QueuePermit, Grant)>, NotAcquired> {
+        mut turns: PerKey<Turn>,
+    ) -> Result<PerKey<(Turn, Grant)>, NotAcquired> {
         let quorum = &self.acquirer.quorum;
         let others = &quorum.other_processes;
-        let mut others_ask = permits.iter().any(|permit| others.wait_for(permit.key()));
+        let mut others_ask = turns.iter().any(|turn| others.wait_for(turn.key()));
         loop {
             let is_last = self.is_over();
-            let needs_proof = is_last || permits.iter().any(QueuePermit::needs_answer);
+            let needs_proof = is_last || turns.iter().any(Turn::needs_answer);
             let strategy = if others_ask && !needs_proof {
                 Strategy::FirstNodeFirst
             } else {
                 Strategy::AllAtOnce
             };
             *self.count = self.count.saturating_add(1);
-            if is_last && permits.len() == 1 {
+            if is_last && turns.len() == 1 {
                 let counted = self
                     .acquirer
                     .expect_busy
                     .fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1));
                 self.remaining = counted.is_ok().then(Remaining::default);
             }
-            let acquired = self.acquire_all(&permits, strategy).await;
+            let acquired = self.acquire_all(&turns, strategy).await;
             if !quorum.lifecycle.admits(self.options.origin) {
                 return Err(LockError::shutting_down(&self.options.first_key()).into());
             }
             let mut error = match acquired {
-                Ok(grants) => return Ok(permits.into_iter().zip(grants).collect()),
+                Ok(grants) => return Ok(turns.into_iter().zip(grants).collect()),
                 Err(NotAcquired::Done(record)) => {
-                    for permit in &permits {
-                        permit.record_done(self.options.lookup(), &record);
+                    for turn in &turns {
+                        turn.record_done(self.options.lookup(), &record);
                     }
                     return Err(NotAcquired::Done(record));
                 }
@@ -95,25 +94,21 @@ impl<'a> Attempts<'a> {
             }
             if strategy == Strategy::AllAtOnce {
                 let key = error.key();
-                if let Some(permit) = permits
-                    .iter()
-                    .find(|permit| Some(permit.key().as_str()) == key)
-                {
-                    permit.record_failure(&error);
+                if let Some(turn) = turns.iter().find(|turn| Some(turn.key().as_str()) == key) {
+                    turn.record_failure(&error);
                 }
             }
             if is_last || strategy == Strategy::AllAtOnce && self.is_far_too_late() {
                 return Err(error.into());
             }
-            if permits.len() == 1 {
+            if turns.len() == 1 {
                 others_ask = Box::pin(self.pause()).await;
             } else {
                 // Other callers can have the free ones meanwhile.
-                permits.clear();
+                turns.clear();
                 others_ask = Box::pin(self.pause()).await;
-                let turns =
-                    Box::pin(self.acquirer.wait_for_turns(self.options, self.until)).await?;
-                permits = turns.into_iter().map(|turn| turn.permit).collect();
+                let next = Box::pin(self.acquirer.wait_for_turns(self.options, self.until)).await?;
+                turns = next.into_iter().map(|next| next.turn).collect();
             }
         }
     }
@@ -140,16 +135,16 @@ impl<'a> Attempts<'a> {
     /// Acquires the locks in their order. If one fails, the others are released.
     async fn acquire_all(
         &self,
-        permits: &[QueuePermit],
+        turns: &[Turn],
         strategy: Strategy,
     ) -> Result<PerKey<Grant>, NotAcquired> {
         let (ttl, lookup) = (self.options.ttl, self.options.lookup());
-        let mut grants = PerKey::with_capacity(permits.len());
-        for permit in permits {
-            let tokens = match permits {
+        let mut grants = PerKey::with_capacity(turns.len());
+        for turn in turns {
+            let tokens = match turns {
                 _ if !self.options.needs_token() => 0,
-                [permit] if self.options.remember.is_none() => {
-                    handover::tokens(ttl, permit.next_needs())
+                [turn] if self.options.remember.is_none() => {
+                    handover::tokens(ttl, turn.next_needs())
                 }
                 _ => 1,
             };
@@ -159,7 +154,7 @@ impl<'a> Attempts<'a> {
                 lookup,
                 origin: self.options.origin,
                 remaining: self.remaining.clone(),
-                ..Wanted::new(permit.key(), ttl)
+                ..Wanted::new(turn.key(), ttl)
             };
             grants.push(quorum.acquire(&wanted, strategy).await?);
         }

@@ -82,8 +82,8 @@ impl Acquirer {
             if let Some(turn) = shared.turns().try_now() {
                 break (grants, turn);
             }
-            for (permit, grant) in grants {
-                drop(handover::release(permit, grant));
+            for (in_queue, grant) in grants {
+                drop(handover::release(in_queue, grant));
             }
         };
         Ok(match function {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout_at;
 
-use crate::local_queue::{QueuePlace, Turn, Until};
+use crate::local_queue::{NextTurn, QueuePlace, Until};
 use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
 use crate::runtime::Runtime;
@@ -51,7 +51,7 @@ pub(super) fn turn(
     options: &LockOptions,
     until: Until,
     now: Instant,
-) -> impl Future<Output = Result<Turn, NotAcquired>> {
+) -> impl Future<Output = Result<NextTurn, NotAcquired>> {
     // The future of an `async fn` would keep all arguments, and a second copy of the place.
     let due = due(options, until, now);
     async move {

@@ -1,7 +1,7 @@
 //! Acquires locks: waits in the queue of this process, asks the nodes, and waits for other processes.
 //!
 //! All of it runs in the future of the caller. If that is dropped, the locks that were acquired are released, and the
-//! next caller gets the permit.
+//! next caller gets the turn.
 
 mod attempts;
 mod in_turn;
@@ -21,7 +21,7 @@ use futures_util::future::Either;
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
-use crate::local_queue::{LocalQueue, Pools, QueuePermit, Turn, Until, handover};
+use crate::local_queue::{LocalQueue, NextTurn, PermitSets, Turn, Until, handover};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
 use crate::telemetry::CallMetrics;
@@ -29,14 +29,14 @@ use crate::telemetry::CallMetrics;
 use attempts::Attempts;
 use in_turn::Enclosed;
 
-type Grants = PerKey<(QueuePermit, Grant)>;
+type Grants = PerKey<(Turn, Grant)>;
 
 /// What the calls of a manager share.
 #[derive(Debug)]
 pub(crate) struct Acquirer {
     quorum: Arc<Quorum>,
     pub(crate) queue: Arc<LocalQueue>,
-    pools: Arc<Pools>,
+    sets: Arc<PermitSets>,
     pub(crate) renewers: Renewers,
     max_ttl: Duration,
     /// Its nodes never answer, so no call waits for them.
@@ -54,7 +54,7 @@ impl Acquirer {
         Self {
             quorum: Arc::clone(quorum),
             queue: Arc::new(new_queue(quorum)),
-            pools: Arc::default(),
+            sets: Arc::default(),
             renewers: Renewers::default(),
             max_ttl,
             is_unavailable: false,
@@ -135,15 +135,15 @@ impl Acquirer {
             let held = Box::pin(self.acquire_permit(options, permits, until, metrics, attempts));
             return Ok([held.await?].into());
         }
-        let permits = {
-            let mut turns: PerKey<Turn> = match (&options.remember, &*options.keys) {
+        let turns = {
+            let mut next: PerKey<NextTurn> = match (&options.remember, &*options.keys) {
                 (Some(_), _) => Box::pin(self.turns_unless_stored(options, until)).await?,
                 // Most calls have one key, and their future needs no room for earlier turns.
                 (None, [key]) => [self.wait_for_turn(key, options, until, &[]).await?].into(),
                 (None, _) => Box::pin(self.wait_for_turns(options, until)).await?,
             };
-            if let [turn] = &mut *turns
-                && let Some(grant) = turn.grant.take()
+            if let [only] = &mut *next
+                && let Some(grant) = only.grant.take()
                 && let Some(grant) = handover::take_over(grant, options.needs())
             {
                 if !self.quorum.lifecycle.admits(options.origin) {
@@ -151,13 +151,13 @@ impl Acquirer {
                 }
                 self.quorum.counters.handed_over.add();
                 metrics.handed_over();
-                let permits = turns.into_iter().map(|turn| turn.permit);
-                return Ok(permits.zip([grant]).collect());
+                let turns = next.into_iter().map(|next| next.turn);
+                return Ok(turns.zip([grant]).collect());
             }
-            turns.into_iter().map(|turn| turn.permit).collect()
+            next.into_iter().map(|next| next.turn).collect()
         };
         // Boxed, because most calls that wait are in the queue, and do not need this state.
-        Box::pin(Attempts::new(self, options, until, attempts).run(permits)).await
+        Box::pin(Attempts::new(self, options, until, attempts).run(turns)).await
     }
 
     /// Waits in the queue of each key, in the same order as all other callers.
@@ -165,8 +165,8 @@ impl Acquirer {
         &self,
         options: &LockOptions,
         until: Until,
-    ) -> Result<PerKey<Turn>, NotAcquired> {
-        let mut turns: PerKey<Turn> = PerKey::with_capacity(options.keys.len());
+    ) -> Result<PerKey<NextTurn>, NotAcquired> {
+        let mut turns: PerKey<NextTurn> = PerKey::with_capacity(options.keys.len());
         for key in &options.keys {
             let turn = self.wait_for_turn(key, options, until, &turns).await?;
             turns.push(turn);
@@ -180,21 +180,18 @@ impl Acquirer {
         key: &LockKey,
         options: &LockOptions,
         until: Until,
-        earlier: &[Turn],
-    ) -> Result<Turn, NotAcquired> {
+        earlier: &[NextTurn],
+    ) -> Result<NextTurn, NotAcquired> {
         let now = self.quorum.runtime.now();
         let place = match self.queue.join(key, options.needs(), until, now) {
-            Ok(permit) => {
-                return Ok(Turn {
-                    grant: None,
-                    permit,
-                });
+            Ok(turn) => {
+                return Ok(NextTurn { grant: None, turn });
             }
             Err(place) => place?,
         };
         let record_wait = |later| {
-            for turn in earlier {
-                turn.permit.record_wait(later, now);
+            for earlier in earlier {
+                earlier.turn.record_wait(later, now);
             }
         };
         record_wait(Some(key));
@@ -208,7 +205,7 @@ impl Acquirer {
         &self,
         options: &LockOptions,
         until: Until,
-    ) -> Result<PerKey<Turn>, NotAcquired> {
+    ) -> Result<PerKey<NextTurn>, NotAcquired> {
         let key = options.first_key();
         let was_hidden = self.queue.may_hide_result(&key);
         if was_hidden {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::release_watch::{POLL, WATCHED_POLL, new_waiter};
 use super::{Acquirer, long_wait, new_queue};
 use crate::error::LockError;
-use crate::local_queue::{Pool, QueuePermit, Until};
+use crate::local_queue::{PermitSet, Turn, Until};
 use crate::node::{PermitKeys, WaiterId};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Strategy, Vacancies, Wanted};
@@ -33,7 +33,7 @@ const SURVEY_PAUSE: (Duration, Duration) = (Duration::from_micros(20), Duration:
 /// The head start of the process that has waited longest. It is short, because that process may have got a permit since.
 const AFTER_THE_NEXT: Duration = Duration::from_millis(1);
 
-type Held = (QueuePermit, Grant);
+type Held = (Turn, Grant);
 
 impl Acquirer {
     pub(super) async fn acquire_permit(
@@ -45,7 +45,7 @@ impl Acquirer {
         attempts: &mut u32,
     ) -> Result<Held, NotAcquired> {
         let (key, quorum) = (options.first_key(), &self.quorum);
-        let caller = self.pools.enter(&key, permits, || new_queue(quorum));
+        let caller = self.sets.enter(&key, permits, || new_queue(quorum));
         let first = async {
             let mut number = None;
             let first = self
@@ -54,7 +54,7 @@ impl Acquirer {
             let search = Search {
                 acquirer: self,
                 options,
-                pool: &caller.0,
+                set: &caller.0,
                 permits,
                 keys: PermitKeys::of(key.prefixed(&quorum.prefix)),
                 first: Some(first),
@@ -74,21 +74,21 @@ impl Acquirer {
     /// Waits until the caller is the first one in the queue.
     async fn first_in(
         &self,
-        pool: &Pool,
+        set: &PermitSet,
         number: &mut Option<u64>,
         options: &LockOptions,
         until: Until,
-    ) -> Result<QueuePermit, NotAcquired> {
+    ) -> Result<Turn, NotAcquired> {
         let now = self.quorum.runtime.now();
         let place =
-            match pool
+            match set
                 .queue
                 .join_as(number, &options.first_key(), options.needs(), until, now)
             {
                 Ok(first) => return Ok(first),
                 Err(place) => place?,
             };
-        Ok(long_wait::turn(place, options, until, now).await?.permit)
+        Ok(long_wait::turn(place, options, until, now).await?.turn)
     }
 }
 
@@ -96,11 +96,11 @@ impl Acquirer {
 struct Search<'a> {
     acquirer: &'a Acquirer,
     options: &'a LockOptions,
-    pool: &'a Arc<Pool>,
+    set: &'a Arc<PermitSet>,
     permits: u16,
     keys: PermitKeys,
     /// `None`: it asks for one of many free permits, and has let the next caller do the same.
-    first: Option<QueuePermit>,
+    first: Option<Turn>,
     /// It has not lost a permit to another process yet.
     may_leave: bool,
     /// Set when it has found all permits taken.
@@ -142,7 +142,7 @@ impl Search<'_> {
                 }
                 let first = self
                     .acquirer
-                    .first_in(self.pool, &mut number, self.options, until);
+                    .first_in(self.set, &mut number, self.options, until);
                 (self.first, self.may_leave) = (Some(first.await?), false);
                 continue;
             };
@@ -165,7 +165,7 @@ impl Search<'_> {
     fn take_offer(&self, metrics: &CallMetrics) -> Option<Held> {
         let quorum = &self.acquirer.quorum;
         let held = self
-            .pool
+            .set
             .take_offer(self.options.needs(), quorum.runtime.now())?;
         quorum.counters.handed_over.add();
         metrics.handed_over();
@@ -179,31 +179,27 @@ impl Search<'_> {
             ..Wanted::new(&key, self.options.ttl)
         };
         self.last = None;
-        let others_wait = self
-            .first
-            .as_ref()
-            .and_then(QueuePermit::next_needs)
-            .is_some();
+        let others_wait = self.first.as_ref().and_then(Turn::next_needs).is_some();
         let mut earlier = quorum.background.on_its_way(&key);
-        let mut choice = self.pool.guess(others_wait);
+        let mut choice = self.set.guess(others_wait);
         let (mut races, mut doubts) = (0..MOST_RACES, DOUBTS.into_iter());
         loop {
             if let Some(permit) = choice {
                 self.first
-                    .take_if(|_| self.may_leave && self.pool.has_plenty());
+                    .take_if(|_| self.may_leave && self.set.has_plenty());
                 wanted.permit = Some(self.keys.key(permit.index()));
                 let error = match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
-                    Ok(grant) => return Ok((self.pool.hold(permit), grant)),
+                    Ok(grant) => return Ok((self.set.hold(permit), grant)),
                     Err(error) => error.into_error(&key),
                 };
-                self.pool.forget_survey();
+                self.set.forget_survey();
                 if !error.is_busy() || self.first.is_none() || races.next().is_none() {
                     return Err(error);
                 }
             }
             let found = self.survey(&wanted).await;
-            let mut found = found.inspect_err(|_| self.pool.forget_survey())?;
-            choice = self.pool.choose(std::mem::take(&mut found.free));
+            let mut found = found.inspect_err(|_| self.set.forget_survey())?;
+            choice = self.set.choose(std::mem::take(&mut found.free));
             if choice.is_some() {
                 continue;
             }
@@ -229,12 +225,12 @@ impl Search<'_> {
         let Some(waiter) = &self.waiter else {
             return quorum.survey(wanted, &keys, false).await;
         };
-        // The mark tells the holders that this process waits. A free permit does not wait for it.
-        let mark = pin!(quorum.watch(&wanted.key, waiter));
+        // The flag tells the holders that this process waits. A free permit does not wait for it.
+        let flag = pin!(quorum.watch(&wanted.key, waiter));
         let survey = pin!(quorum.survey(wanted, &keys, true));
-        let (watched, found) = match select(mark, survey).await {
+        let (watched, found) = match select(flag, survey).await {
             Either::Left((watched, survey)) => (watched, survey.await),
-            Either::Right((Ok(found), mark)) if found.free.is_empty() => (mark.await, Ok(found)),
+            Either::Right((Ok(found), flag)) if found.free.is_empty() => (flag.await, Ok(found)),
             Either::Right((found, _)) => return found,
         };
         self.is_next = watched.is_none_or(|watched| watched.is_next);
@@ -261,7 +257,7 @@ impl Search<'_> {
         let reported = pin!(async {
             // If the nodes report releases, this process learns of its own ones together with the others.
             if watches.is_empty() {
-                return self.pool.released.notified().await;
+                return self.set.released.notified().await;
             }
             select_all(watches.iter().map(|watch| Box::pin(watch.changed()))).await;
             if !self.is_next {
@@ -271,6 +267,6 @@ impl Search<'_> {
                 sleep_until(soonest).await;
             }
         });
-        select(select(time, reported), pin!(self.pool.offered.notified())).await;
+        select(select(time, reported), pin!(self.set.offered.notified())).await;
     }
 }

@@ -26,7 +26,6 @@ const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
 /// reason than a release, for example because it refuses writes.
 const AT_ONCE: u32 = 3;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct ReleaseWatch {
     /// Set when the first attempt has failed.

@@ -50,14 +50,14 @@ const USE_COMMAS: &str = "separate nodes, and the hosts of one node, with commas
 
 /// The kind of a URL, by its scheme.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum UrlKind {
     Server,
     Unix,
     Sentinels,
     Cluster,
 }
 
-impl Kind {
+impl UrlKind {
     /// The error for an unknown option. It does not quote the option, because it may be a part of a password.
     fn unknown_option(self) -> &'static str {
         match self {
@@ -123,17 +123,17 @@ fn read_parts(url: &str, credentials: Option<Source>) -> Result<NodeUrl, &'stati
     if rest.contains("://") {
         return Err(USE_COMMAS);
     }
-    let (kind, is_tls) = Kind::of(&scheme.to_ascii_lowercase()).ok_or(NOT_A_URL)?;
-    if kind != Kind::Unix {
+    let (kind, is_tls) = UrlKind::of(&scheme.to_ascii_lowercase()).ok_or(NOT_A_URL)?;
+    if kind != UrlKind::Unix {
         check_authority(rest, kind)?;
     }
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let options = Options::read(query, kind, is_tls)?;
     let (name, place, login) = match kind {
-        Kind::Server => read_server(&format!("redis://{location}"))?,
-        Kind::Unix => read_server(url)?,
-        Kind::Sentinels => read_sentinels(location, options.sentinel)?,
-        Kind::Cluster => read_cluster(location)?,
+        UrlKind::Server => read_server(&format!("redis://{location}"))?,
+        UrlKind::Unix => read_server(url)?,
+        UrlKind::Sentinels => read_sentinels(location, options.sentinel)?,
+        UrlKind::Cluster => read_cluster(location)?,
     };
     let credentials = match (login.password(), options.password_file, credentials) {
         (None, None, None) if login.username().is_some() => {
@@ -243,7 +243,7 @@ fn read_one(url: &str) -> Result<(Address, RedisConnectionInfo), &'static str> {
 }
 
 /// Finds passwords that are not encoded. Otherwise a part of the password could be read as the host, which is shown.
-fn check_authority(rest: &str, kind: Kind) -> Result<(), &'static str> {
+fn check_authority(rest: &str, kind: UrlKind) -> Result<(), &'static str> {
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
     if path.contains('@') {
@@ -261,8 +261,8 @@ fn check_authority(rest: &str, kind: Kind) -> Result<(), &'static str> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
     let is_host = |host: &str| host.starts_with('[') || host.bytes().all(is_valid);
     let are_hosts = match kind {
-        Kind::Server | Kind::Unix => is_host(hosts),
-        Kind::Sentinels | Kind::Cluster => hosts.split(',').all(is_host),
+        UrlKind::Server | UrlKind::Unix => is_host(hosts),
+        UrlKind::Sentinels | UrlKind::Cluster => hosts.split(',').all(is_host),
     };
     if are_hosts {
         Ok(())
@@ -285,7 +285,7 @@ struct Options {
 }
 
 impl Options {
-    fn read(query: &str, kind: Kind, is_tls: bool) -> Result<Self, &'static str> {
+    fn read(query: &str, kind: UrlKind, is_tls: bool) -> Result<Self, &'static str> {
         let mut seen: Vec<&str> = Vec::new();
         let mut options = Self::default();
         let mut files = TlsFiles::default();
@@ -300,14 +300,14 @@ impl Options {
             let value = value.map_err(|_| "the value of an option is not UTF-8")?;
             match name {
                 // The `redis` crate reads these.
-                "user" | "pass" | "db" if kind == Kind::Unix => {}
+                "user" | "pass" | "db" if kind == UrlKind::Unix => {}
                 "replicas" => {
                     options.replicas = value.parse().map_err(|_| "replicas must be a number")?;
                 }
-                "sentinel_user" if kind == Kind::Sentinels => {
+                "sentinel_user" if kind == UrlKind::Sentinels => {
                     options.sentinel = options.sentinel.set_username(value);
                 }
-                "sentinel_password" if kind == Kind::Sentinels => {
+                "sentinel_password" if kind == UrlKind::Sentinels => {
                     options.sentinel = options.sentinel.set_password(value);
                 }
                 "ca" | "cert" | "key" if !is_tls => {
@@ -344,7 +344,7 @@ impl Options {
 pub(super) fn without_login(url: &str) -> String {
     let (scheme, _) = url.split_once("://").unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
-    let is_known = Kind::of(&scheme).is_some() || ["http", "https"].contains(&scheme.as_str());
+    let is_known = UrlKind::of(&scheme).is_some() || ["http", "https"].contains(&scheme.as_str());
     match read(url) {
         Ok(url) => format!("{scheme}://{}", url.name),
         Err(_) if is_known => format!("{scheme}://…"),

@@ -43,7 +43,7 @@ pub(crate) struct Pause {
 }
 
 /// How a call of a job has ended its wait.
-pub(crate) struct Report {
+pub(crate) struct JobReport {
     pub(crate) manager: Arc<ManagerInner>,
     pub(crate) options: LockOptions,
     pub(crate) at: Instant,
@@ -70,7 +70,7 @@ impl InvalidKeys {
 /// The reports of one call of a closure.
 pub(crate) struct Reports {
     pauses: HashMap<JobId, Pause>,
-    by_job: Mutex<HashMap<JobId, Report>>,
+    by_job: Mutex<HashMap<JobId, JobReport>>,
     invalid: OnceLock<LockError>,
     invalid_keys: InvalidKeys,
     /// Each task that may still report has a receiver.
@@ -84,7 +84,7 @@ impl Reports {
         pauses: HashMap<JobId, Pause>,
         invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
-    ) -> Result<(T, HashMap<JobId, Report>), LockError> {
+    ) -> Result<(T, HashMap<JobId, JobReport>), LockError> {
         let reports = Arc::new(Self {
             pauses,
             by_job: Mutex::default(),
@@ -160,7 +160,7 @@ impl Reports {
         options: &LockOptions,
         acquired: &Result<Lease, NotAcquired>,
     ) {
-        let report = Report {
+        let report = JobReport {
             manager: Arc::clone(manager),
             options: options.clone(),
             at: manager.quorum.runtime.now(),

@@ -17,7 +17,7 @@ use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use crate::error::{Listed, LockError, NodeVote};
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::{QueuePermit, handover};
+use crate::local_queue::{Turn, handover};
 use crate::node::KeptRecord;
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
@@ -25,7 +25,6 @@ use crate::quorum::{Grant, Marks, Quorum, Release, Renewed, wait_until, window};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss, RenewalOutcome, report};
 use crate::util::mutex::Locked;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct LeaseInner {
     pub(crate) quorum: Arc<Quorum>,
@@ -57,12 +56,12 @@ pub(crate) struct LeaseInner {
 }
 
 /// Releases the only lock of a lease in a way of its own. It also gets whether the lease was still held.
-pub(crate) type Releaser = Box<dyn FnOnce(&LeaseInner, Option<QueuePermit>, Grant, bool) + Send>;
+pub(crate) type Releaser = Box<dyn FnOnce(&LeaseInner, Option<Turn>, Grant, bool) + Send>;
 
 #[derive(Default)]
 struct State {
-    /// Empty after the release. A lock that was lost has no permit any more, so that other callers can ask for it.
-    grants: PerKey<(Option<QueuePermit>, Grant)>,
+    /// Empty after the release. A lock that was lost has no turn any more, so that other callers can ask for it.
+    grants: PerKey<(Option<Turn>, Grant)>,
     /// The answers to the last renewal, if it failed.
     failed_renewal: Vec<NodeVote>,
     releaser: Option<Releaser>,
@@ -82,26 +81,24 @@ impl LeaseInner {
         renewer: Arc<Renewer>,
         options: LockOptions,
         metrics: CallMetrics,
-        mut grants: PerKey<(QueuePermit, Grant)>,
+        mut grants: PerKey<(Turn, Grant)>,
     ) -> Arc<Self> {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
         let expiry = Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold());
         let expiry = Arc::new(expiry);
         let keep = Some(options.hold_at_least).filter(|keep| !keep.is_zero());
-        for (permit, grant) in &mut grants {
+        for (turn, grant) in &mut grants {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
             let left = expiry.remaining(acquired);
-            let busy = LockError::busy(permit.key(), left, Vec::new());
-            permit.record_lease(&expiry, &busy);
+            let busy = LockError::busy(turn.key(), left, Vec::new());
+            turn.record_lease(&expiry, &busy);
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.token());
         let fence = fences.max().filter(|_| options.fenced);
-        let permit = grants.first().map_or(0, |(permit, _)| permit.index());
+        let permit = grants.first().map_or(0, |(turn, _)| turn.index());
         let grants = grants.into_iter();
-        let grants = grants
-            .map(|(permit, grant)| (Some(permit), grant))
-            .collect();
+        let grants = grants.map(|(turn, grant)| (Some(turn), grant)).collect();
         let inner = Arc::new(Self {
             quorum: Arc::clone(quorum),
             options,
@@ -191,9 +188,9 @@ impl LeaseInner {
         if self.expiry.end().is_some() {
             let mut state = self.state();
             let grants = state.grants.iter_mut();
-            let permits: Vec<_> = grants.filter_map(|(permit, _)| permit.take()).collect();
+            let turns: Vec<_> = grants.filter_map(|(turn, _)| turn.take()).collect();
             drop(state);
-            drop(permits);
+            drop(turns);
         }
         self.function.wake();
         self.ended.notify_waiters();
@@ -301,9 +298,9 @@ impl LeaseInner {
             self.report_doubt("the function has passed its point of no return, and has no result");
         }
         if let Some(release) = state.releaser
-            && let Some((permit, grant)) = state.grants.pop()
+            && let Some((turn, grant)) = state.grants.pop()
         {
-            release(self, permit, grant, is_held);
+            release(self, turn, grant, is_held);
             return PerKey::new();
         }
         let success = self.options.schedule.filter(|_| self.has_succeeded());
@@ -312,15 +309,15 @@ impl LeaseInner {
         }
         let is_alone = state.grants.len() == 1 && success.is_none();
         let may_go_on = is_held && state.failed_renewal.is_empty() && is_alone;
-        let releases = state.grants.into_iter().map(|(permit, mut grant)| {
+        let releases = state.grants.into_iter().map(|(turn, mut grant)| {
             if let Some(schedule) = success {
                 grant.succeed(schedule);
             }
             grant.releases_in_background = self.options.releases_in_background;
             grant.released_by = is_held.then(|| self.metrics.clone());
-            match permit {
-                Some(permit) if may_go_on => handover::pass_on(permit, grant),
-                Some(permit) => Some(handover::release(permit, grant)),
+            match turn {
+                Some(turn) if may_go_on => handover::pass_on(turn, grant),
+                Some(turn) => Some(handover::release(turn, grant)),
                 None => Some(grant.release()),
             }
         });

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::error::{LockError, Redacted, ReleaseError};
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::QueuePermit;
+use crate::local_queue::Turn;
 use crate::options::LockOptions;
 use crate::quorum::expiry::End;
 use crate::quorum::{Grant, Quorum, Unconfirmed};
@@ -51,7 +51,7 @@ impl Lease {
         renewers: &Renewers,
         options: LockOptions,
         metrics: CallMetrics,
-        grants: PerKey<(QueuePermit, Grant)>,
+        grants: PerKey<(Turn, Grant)>,
     ) -> Self {
         let renewer = renewers.here(&quorum.runtime);
         let inner = LeaseInner::new(quorum, renewer, options, metrics, grants);

@@ -7,9 +7,8 @@ use std::time::Instant;
 use super::LeaseInner;
 use crate::quorum::{Quorum, window};
 
-/// See the [module](self).
 #[derive(Default)]
-pub(super) struct Pacing {
+pub(super) struct RenewalPacing {
     /// The leases by their urgency and ticket, and when their renewals are late.
     waiting: BTreeMap<(Instant, u64), (Weak<LeaseInner>, Instant)>,
     /// The number of locks that are being renewed.
@@ -20,7 +19,7 @@ pub(super) struct Pacing {
     overloaded: Option<Weak<Quorum>>,
 }
 
-impl Pacing {
+impl RenewalPacing {
     /// The urgency of a lease is the middle of its remaining time. So a short lease overtakes long ones, but leases that
     /// fail again and again cannot delay another one until its end.
     pub(super) fn add(&mut self, lease: &Arc<LeaseInner>, now: Instant) {
@@ -64,7 +63,7 @@ impl Pacing {
     }
 }
 
-impl Drop for Pacing {
+impl Drop for RenewalPacing {
     fn drop(&mut self) {
         self.set_overloaded(None);
     }

@@ -22,7 +22,7 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, sleep_until};
 
 use super::LeaseInner;
-use super::pacing::Pacing;
+use super::pacing::RenewalPacing;
 use crate::runtime::Runtime;
 use crate::telemetry::Loss;
 use crate::util::mutex::Locked;
@@ -92,7 +92,6 @@ impl Renewers {
     }
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Renewer {
     queue: Mutex<Queue>,
@@ -216,7 +215,7 @@ struct Task {
 
 impl Task {
     async fn run(self) {
-        let mut pacing = Pacing::default();
+        let mut pacing = RenewalPacing::default();
         let mut renewals = FuturesUnordered::new();
         while let Some(renewer) = self.renewer.upgrade() {
             let now = tokio::time::Instant::now().into_std();

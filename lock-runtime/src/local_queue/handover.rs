@@ -17,14 +17,13 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{Needs, QueuePermit};
+use super::{Needs, Turn};
 use crate::quorum::rules::validity;
 use crate::quorum::{Found, Grant, Release};
 
-/// See the [module](self).
 const LONGEST: Duration = Duration::from_millis(50);
 
-/// See the [module](self). So many fencing tokens are reserved.
+/// So many fencing tokens are reserved.
 const MOST: u32 = 1_000;
 
 /// One twentieth of the usable time may be over.
@@ -43,14 +42,14 @@ pub(crate) fn tokens(ttl: Duration, next: Option<Needs>) -> u64 {
 }
 
 /// Gives a good lock to the next caller, or releases it. `None`: it was handed over.
-pub(crate) fn pass_on(permit: QueuePermit, grant: Grant) -> Option<Release> {
+pub(crate) fn pass_on(turn: Turn, grant: Grant) -> Option<Release> {
     let now = grant.quorum.runtime.now();
-    let (permit, grant) = match &permit.slot {
-        _ if !may_go_on(&grant, now) => (permit, grant),
-        Some(slot) => Arc::clone(&slot.pool).offer(permit, grant)?,
-        None => permit.hand_over(grant, |grant, needs| fits(grant, needs, now))?,
+    let (turn, grant) = match &turn.slot {
+        _ if !may_go_on(&grant, now) => (turn, grant),
+        Some(slot) => Arc::clone(&slot.set).offer(turn, grant)?,
+        None => turn.hand_over(grant, |grant, needs| fits(grant, needs, now))?,
     };
-    Some(release(permit, grant))
+    Some(release(turn, grant))
 }
 
 pub(super) fn may_go_on(grant: &Grant, now: Instant) -> bool {
@@ -82,18 +81,18 @@ pub(crate) fn take_over(mut grant: Grant, needs: Needs) -> Option<Grant> {
     Some(grant)
 }
 
-/// Releases the lock, and then gives the permit to the next caller, so that the next request arrives after the release.
-pub(crate) fn release(permit: QueuePermit, grant: Grant) -> Release {
+/// Releases the lock, and then gives the turn to the next caller, so that the next request arrives after the release.
+pub(crate) fn release(turn: Turn, grant: Grant) -> Release {
     let quorum = Arc::clone(&grant.quorum);
     let release = grant.release();
-    if quorum.other_processes.wait_for(permit.key()) {
-        let permit = match &permit.slot {
-            Some(slot) => slot.pool.stand_back(),
-            None => Some(permit),
+    if quorum.other_processes.wait_for(turn.key()) {
+        let turn = match &turn.slot {
+            Some(slot) => slot.set.stand_back(),
+            None => Some(turn),
         };
         quorum.runtime.spawn(async move {
             sleep(STAND_BACK).await;
-            drop(permit);
+            drop(turn);
         });
     }
     release

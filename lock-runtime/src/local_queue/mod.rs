@@ -1,13 +1,13 @@
 //! The callers of one process that want the same lock.
 //!
-//! The first caller gets a [permit](QueuePermit). With it, it may ask the nodes, and hold the lock. The others wait,
-//! and cost the nodes nothing. When the permit is dropped, the next caller gets it. If the lock is still good, the next
+//! The first caller gets a [turn](Turn). With it, it may ask the nodes, and hold the lock. The others wait,
+//! and cost the nodes nothing. When the turn is dropped, the next caller gets it. If the lock is still good, the next
 //! caller gets the lock too, without a request to the nodes (see [`handover`]).
 //!
-//! A caller whose time is over gets the latest error of the caller with the permit. If there is none yet, it waits for
+//! A caller whose time is over gets the latest error of the caller with the turn. If there is none yet, it waits for
 //! it.
 //!
-//! A queue exists while a caller has the permit. An unused key leaves nothing behind.
+//! A queue exists while a caller has the turn. An unused key leaves nothing behind.
 
 pub(crate) mod handover;
 mod permit;
@@ -31,8 +31,8 @@ use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired, Origin, Startup};
 use crate::util::mutex::Locked;
 
-pub(crate) use permit::QueuePermit;
-pub(crate) use pool::{Pool, Pools};
+pub(crate) use permit::Turn;
+pub(crate) use pool::{PermitSet, PermitSets};
 
 use waiters::{Waiter, Waiters};
 
@@ -40,7 +40,7 @@ use waiters::{Waiter, Waiters};
 #[derive(Debug)]
 pub(crate) struct LocalQueue {
     keys: Mutex<Keys>,
-    /// How long a caller waits for an error after its time is over. The caller with the permit may be a future that is
+    /// How long a caller waits for an error after its time is over. The caller with the turn may be a future that is
     /// never polled.
     grace: Duration,
     startup: Startup,
@@ -59,9 +59,9 @@ struct Keys {
 #[derive(Debug, Default)]
 struct KeyQueue {
     waiters: Waiters,
-    /// The lease of the caller with the permit.
+    /// The lease of the caller with the turn.
     lease: Option<Arc<Expiry>>,
-    /// The caller with the permit has `remember`.
+    /// The caller with the turn has `remember`.
     remembers: bool,
     /// Why its last attempt failed.
     error: Option<LockError>,
@@ -100,10 +100,10 @@ pub(crate) enum Until {
 
 /// It is a caller's turn.
 #[derive(Debug)]
-pub(crate) struct Turn {
-    /// The lock, if it was handed over. It is dropped before the permit, so the next caller asks after the release.
+pub(crate) struct NextTurn {
+    /// The lock, if it was handed over. It is dropped before the turn, so the next caller asks after the release.
     pub(crate) grant: Option<Grant>,
-    pub(crate) permit: QueuePermit,
+    pub(crate) turn: Turn,
 }
 
 impl Keys {
@@ -136,7 +136,7 @@ impl Keys {
 }
 
 impl KeyQueue {
-    /// Takes the caller that gets the permit next.
+    /// Takes the caller that gets the turn next.
     fn take_next(&mut self) -> Option<Waiter> {
         let next = self.waiters.take_next()?;
         self.remembers = next.needs.remembers();
@@ -144,7 +144,7 @@ impl KeyQueue {
         Some(next)
     }
 
-    /// Why the caller with the permit has the lock, or has not got it.
+    /// Why the caller with the turn has the lock, or has not got it.
     fn error(&self, key: &LockKey, now: Instant) -> Option<LockError> {
         let left = self.lease.as_ref().map(|lease| lease.remaining(now));
         match left.filter(|left| !left.is_zero()) {
@@ -163,12 +163,12 @@ impl LocalQueue {
         }
     }
 
-    /// The grace begins after the startup, because the caller with the permit waits for the first connections.
+    /// The grace begins after the startup, because the caller with the turn waits for the first connections.
     pub(crate) fn after(self, startup: Startup) -> Self {
         Self { startup, ..self }
     }
 
-    /// The permit, if no other caller has it.
+    /// The turn, if no other caller has it.
     ///
     /// # Errors
     ///
@@ -179,7 +179,7 @@ impl LocalQueue {
         needs: Needs,
         until: Until,
         now: Instant,
-    ) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
+    ) -> Result<Turn, Result<QueuePlace, LockError>> {
         self.join_as(&mut None, key, needs, until, now)
     }
 
@@ -191,7 +191,7 @@ impl LocalQueue {
         needs: Needs,
         until: Until,
         now: Instant,
-    ) -> Result<QueuePermit, Result<QueuePlace, LockError>> {
+    ) -> Result<Turn, Result<QueuePlace, LockError>> {
         let mut keys = self.keys();
         if keys.closed_for.contains(&needs.origin) {
             return Err(Err(LockError::shutting_down(key)));
@@ -208,7 +208,7 @@ impl LocalQueue {
                 ..KeyQueue::default()
             };
             keys.queues.insert(key.clone(), queue);
-            return Ok(QueuePermit::new(self, key));
+            return Ok(Turn::new(self, key));
         };
 
         let (caller, turn) = oneshot::channel();
@@ -272,12 +272,12 @@ pub(crate) struct QueuePlace {
     queue: Arc<LocalQueue>,
     key: LockKey,
     number: u64,
-    turn: oneshot::Receiver<Result<Turn, NotAcquired>>,
+    turn: oneshot::Receiver<Result<NextTurn, NotAcquired>>,
 }
 
 impl QueuePlace {
     /// Waits for the turn, or until the time of the caller is over and its error is known.
-    pub(crate) async fn wait(mut self, until: Until) -> Result<Turn, NotAcquired> {
+    pub(crate) async fn wait(mut self, until: Until) -> Result<NextTurn, NotAcquired> {
         match until {
             Until::Forever => return self.await,
             Until::FirstAttempt => {}
@@ -322,7 +322,7 @@ impl QueuePlace {
 }
 
 impl Future for QueuePlace {
-    type Output = Result<Turn, NotAcquired>;
+    type Output = Result<NextTurn, NotAcquired>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let turn = Pin::new(&mut self.turn).poll(context);
@@ -339,12 +339,12 @@ impl Drop for QueuePlace {
         drop(keys);
         drop(waiter);
         // The lock was handed over at this moment.
-        if let Ok(Ok(Turn {
+        if let Ok(Ok(NextTurn {
             grant: Some(grant),
-            permit,
+            turn,
         })) = self.turn.try_recv()
         {
-            drop(handover::pass_on(permit, grant));
+            drop(handover::pass_on(turn, grant));
         }
     }
 }

@@ -5,16 +5,16 @@ use std::time::Instant;
 
 use super::pool::Slot;
 use super::waiters::{Group, Waiter};
-use super::{KeyQueue, LocalQueue, Needs, Turn};
+use super::{KeyQueue, LocalQueue, Needs, NextTurn};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, Lookup};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired};
 
-/// See the [module](self). If it is dropped, the next caller gets it.
+/// If it is dropped, the next caller gets it.
 #[derive(Debug)]
-pub(crate) struct QueuePermit {
+pub(crate) struct Turn {
     /// `None`: it was passed on.
     queue: Option<Arc<LocalQueue>>,
     key: LockKey,
@@ -22,7 +22,7 @@ pub(crate) struct QueuePermit {
     pub(super) slot: Option<Box<Slot>>,
 }
 
-impl QueuePermit {
+impl Turn {
     pub(super) fn of_slot(key: &LockKey, slot: Slot) -> Self {
         Self {
             queue: None,
@@ -71,7 +71,7 @@ impl QueuePermit {
         self.answer(error, |queue| queue.error = Some(error.clone()));
     }
 
-    /// The caller with the permit waits for its turn for a later key, or has got that turn. It asks no node meanwhile, so
+    /// The caller with the turn waits for its turn for a later key, or has got that turn. It asks no node meanwhile, so
     /// callers whose time is over must not wait for its attempt.
     pub(crate) fn record_wait(&self, later: Option<&LockKey>, now: Instant) {
         self.with_queue(|queue| queue.waits_for = later.cloned());
@@ -81,7 +81,7 @@ impl QueuePermit {
         }
     }
 
-    /// The caller with the permit has the lock now.
+    /// The caller with the turn has the lock now.
     pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, error: &LockError) {
         self.answer(error, |queue| {
             queue.lease = Some(Arc::clone(lease));
@@ -119,15 +119,15 @@ impl QueuePermit {
         fits: impl Fn(&Grant, &Needs) -> bool,
     ) -> Option<(Self, Grant)> {
         while let Some(waiter) = self.take_next(|needs| fits(&grant, needs)) {
-            let turn = Turn {
+            let next = NextTurn {
                 grant: Some(grant),
-                permit: self,
+                turn: self,
             };
             // The caller may have left at this moment.
-            let Err(Ok(unused)) = waiter.caller.send(Ok(turn)) else {
+            let Err(Ok(unused)) = waiter.caller.send(Ok(next)) else {
                 return None;
             };
-            self = unused.permit;
+            self = unused.turn;
             grant = unused.grant?;
         }
         Some((self, grant))
@@ -142,7 +142,7 @@ impl QueuePermit {
     }
 }
 
-impl Drop for QueuePermit {
+impl Drop for Turn {
     fn drop(&mut self) {
         while let Some(queue) = self.queue.take() {
             let mut keys = queue.keys();
@@ -159,13 +159,13 @@ impl Drop for QueuePermit {
                 return;
             };
             drop(keys);
-            let turn = Turn {
+            let next = NextTurn {
                 grant: None,
-                permit: Self::new(&queue, &self.key),
+                turn: Self::new(&queue, &self.key),
             };
-            // The caller may have left at this moment. Then the next one gets the permit.
-            if let Err(Ok(mut unused)) = waiter.caller.send(Ok(turn)) {
-                self.queue = unused.permit.queue.take();
+            // The caller may have left at this moment. Then the next one gets the turn.
+            if let Err(Ok(mut unused)) = waiter.caller.send(Ok(next)) {
+                self.queue = unused.turn.queue.take();
             }
         }
     }

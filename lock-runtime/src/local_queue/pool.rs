@@ -10,27 +10,26 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-use super::{LocalQueue, Needs, QueuePermit, Until, handover};
+use super::{LocalQueue, Needs, Turn, Until, handover};
 use crate::key::LockKey;
 use crate::quorum::{Grant, Origin};
 use crate::util::mutex::Locked;
 use crate::util::time::random;
 
-/// See [`Pool::has_plenty`].
+/// See [`PermitSet::has_plenty`].
 const PLENTY: usize = 8;
 
-/// The pools of a manager, by key and number of permits. A pool exists while it has a caller or a holder.
+/// The sets of a manager, by key and number of permits. A set exists while it has a caller or a holder.
 #[derive(Debug, Default)]
-pub(crate) struct Pools(Mutex<HashMap<(LockKey, u16), std::sync::Weak<Pool>>>);
+pub(crate) struct PermitSets(Mutex<HashMap<(LockKey, u16), std::sync::Weak<PermitSet>>>);
 
-/// See the [module](self).
 #[derive(Debug)]
-pub(crate) struct Pool {
-    pools: Arc<Pools>,
+pub(crate) struct PermitSet {
+    sets: Arc<PermitSets>,
     key: LockKey,
     permits: u16,
     pub(crate) queue: Arc<LocalQueue>,
-    state: Mutex<State>,
+    state: Mutex<Holdings>,
     /// A holder has offered its permit.
     pub(crate) offered: Notify,
     /// A holder has released its permit.
@@ -38,11 +37,11 @@ pub(crate) struct Pool {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Holdings {
     held: BTreeSet<u16>,
     callers: usize,
     /// At most one for each caller. The lock is first, so it is released before its slot is free.
-    offers: VecDeque<(Grant, QueuePermit)>,
+    offers: VecDeque<(Grant, Turn)>,
     /// The nodes had at most one free permit, so a guess would fail.
     is_crowded: bool,
     /// The permits that were free in the last survey, and that no caller has chosen since.
@@ -52,28 +51,28 @@ struct State {
 /// A permit that this process holds or asks for.
 #[derive(Debug)]
 pub(super) struct Slot {
-    pub(super) pool: Arc<Pool>,
+    pub(super) set: Arc<PermitSet>,
     pub(super) index: u16,
     pub(super) is_held: bool,
 }
 
 /// Counts a caller until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Caller(pub(crate) Arc<Pool>);
+pub(crate) struct CountedCaller(pub(crate) Arc<PermitSet>);
 
-impl Pools {
-    /// `queue` creates the queue of a new pool.
+impl PermitSets {
+    /// `queue` creates the queue of a new set.
     pub(crate) fn enter(
         self: &Arc<Self>,
         key: &LockKey,
         permits: u16,
         queue: impl FnOnce() -> LocalQueue,
-    ) -> Caller {
-        let mut pools = self.0.locked();
-        let known = pools.entry((key.clone(), permits)).or_default();
-        let pool = known.upgrade().unwrap_or_else(|| {
-            Arc::new(Pool {
-                pools: Arc::clone(self),
+    ) -> CountedCaller {
+        let mut sets = self.0.locked();
+        let known = sets.entry((key.clone(), permits)).or_default();
+        let set = known.upgrade().unwrap_or_else(|| {
+            Arc::new(PermitSet {
+                sets: Arc::clone(self),
                 key: key.clone(),
                 permits,
                 queue: Arc::new(queue()),
@@ -82,16 +81,16 @@ impl Pools {
                 released: Notify::new(),
             })
         });
-        *known = Arc::downgrade(&pool);
-        drop(pools);
-        pool.state.locked().callers += 1;
-        Caller(pool)
+        *known = Arc::downgrade(&set);
+        drop(sets);
+        set.state.locked().callers += 1;
+        CountedCaller(set)
     }
 }
 
-impl Pool {
+impl PermitSet {
     /// Reserves a permit that is probably free. `None`: a survey is better, for example because it serves further callers too.
-    pub(crate) fn guess(self: &Arc<Self>, others_wait: bool) -> Option<QueuePermit> {
+    pub(crate) fn guess(self: &Arc<Self>, others_wait: bool) -> Option<Turn> {
         let mut state = self.state.locked();
         if state.vacant.is_empty() {
             // The first request is a guess, because only that can give new nodes their vote.
@@ -105,7 +104,7 @@ impl Pool {
     }
 
     /// Reserves one of the permits that the nodes report as free.
-    pub(crate) fn choose(self: &Arc<Self>, mut free: Vec<u16>) -> Option<QueuePermit> {
+    pub(crate) fn choose(self: &Arc<Self>, mut free: Vec<u16>) -> Option<Turn> {
         let mut state = self.state.locked();
         free.retain(|index| !state.held.contains(index));
         state.is_crowded = free.len() <= 1;
@@ -113,14 +112,14 @@ impl Pool {
         self.reserve(&mut state)
     }
 
-    fn reserve(self: &Arc<Self>, state: &mut State) -> Option<QueuePermit> {
+    fn reserve(self: &Arc<Self>, state: &mut Holdings) -> Option<Turn> {
         let index = state.vacant.swap_remove(below(state.vacant.len())?);
         state.held.insert(index);
-        let pool = Arc::clone(self);
-        Some(QueuePermit::of_slot(
+        let set = Arc::clone(self);
+        Some(Turn::of_slot(
             &self.key,
             Slot {
-                pool,
+                set,
                 index,
                 is_held: false,
             },
@@ -140,7 +139,7 @@ impl Pool {
     }
 
     /// The nodes have granted this permit.
-    pub(crate) fn hold(&self, mut permit: QueuePermit) -> QueuePermit {
+    pub(crate) fn hold(&self, mut permit: Turn) -> Turn {
         if let Some(slot) = &mut permit.slot {
             slot.is_held = true;
         }
@@ -153,7 +152,7 @@ impl Pool {
     }
 
     /// Keeps the lock for a caller. If there is none, both come back.
-    pub(super) fn offer(&self, permit: QueuePermit, grant: Grant) -> Option<(QueuePermit, Grant)> {
+    pub(super) fn offer(&self, permit: Turn, grant: Grant) -> Option<(Turn, Grant)> {
         let mut state = self.state.locked();
         if state.offers.len() >= state.callers {
             return Some((permit, grant));
@@ -166,7 +165,7 @@ impl Pool {
     }
 
     /// Takes the first offer that fits, and releases those before it.
-    pub(crate) fn take_offer(&self, needs: Needs, now: Instant) -> Option<(QueuePermit, Grant)> {
+    pub(crate) fn take_offer(&self, needs: Needs, now: Instant) -> Option<(Turn, Grant)> {
         loop {
             let (grant, permit) = self.state.locked().offers.pop_front()?;
             if !(handover::may_go_on(&grant, now) && handover::fits(&grant, &needs, now)) {
@@ -179,7 +178,7 @@ impl Pool {
     }
 
     /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
-    pub(super) fn stand_back(self: &Arc<Self>) -> Option<QueuePermit> {
+    pub(super) fn stand_back(self: &Arc<Self>) -> Option<Turn> {
         let needs = Needs {
             ttl: Duration::ZERO,
             fenced: false,
@@ -191,10 +190,10 @@ impl Pool {
             .queue
             .join(&self.key, needs, Until::Forever, Instant::now());
         let mut first = joined.ok()?;
-        // It keeps the pool, but no permit of the lock.
-        let (pool, index) = (Arc::clone(self), self.permits);
+        // It keeps the set, but no permit of the lock.
+        let (set, index) = (Arc::clone(self), self.permits);
         first.slot = Some(Box::new(Slot {
-            pool,
+            set,
             index,
             is_held: false,
         }));
@@ -202,7 +201,7 @@ impl Pool {
     }
 }
 
-impl State {
+impl Holdings {
     fn choose(&self, permits: Range<u16>) -> Option<u16> {
         let mut others = permits.filter(|index| !self.held.contains(index));
         others.nth(below(others.clone().count())?)
@@ -214,30 +213,27 @@ fn below(count: usize) -> Option<usize> {
     (random().unwrap_or(0) as usize).checked_rem(count)
 }
 
-impl Drop for Pool {
+impl Drop for PermitSet {
     fn drop(&mut self) {
-        let (mut pools, name) = (self.pools.0.locked(), (self.key.clone(), self.permits));
-        // A new pool may have replaced this one already.
-        if pools
-            .get(&name)
-            .is_some_and(|pool| pool.strong_count() == 0)
-        {
-            pools.remove(&name);
+        let (mut sets, name) = (self.sets.0.locked(), (self.key.clone(), self.permits));
+        // A new set may have replaced this one already.
+        if sets.get(&name).is_some_and(|set| set.strong_count() == 0) {
+            sets.remove(&name);
         }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.pool.state.locked().held.remove(&self.index);
+        self.set.state.locked().held.remove(&self.index);
         if self.is_held {
-            self.pool.forget_error();
-            self.pool.released.notify_one();
+            self.set.forget_error();
+            self.set.released.notify_one();
         }
     }
 }
 
-impl Drop for Caller {
+impl Drop for CountedCaller {
     fn drop(&mut self) {
         let mut state = self.0.state.locked();
         state.callers -= 1;

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot;
 
-use super::{Needs, Turn};
+use super::{Needs, NextTurn};
 use crate::node::Lookup;
 use crate::quorum::{NotAcquired, Origin};
 
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) needs: Needs,
-    pub(super) caller: oneshot::Sender<Result<Turn, NotAcquired>>,
+    pub(super) caller: oneshot::Sender<Result<NextTurn, NotAcquired>>,
 }
 
 /// Callers that get the same answer.
@@ -22,7 +22,7 @@ pub(super) enum Group {
     LookingFor(Lookup),
 }
 
-/// See the [module](self). Their numbers are in the order in which they came.
+/// Their numbers are in the order in which they came.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     by_number: BTreeMap<u64, Waiter>,

@@ -9,7 +9,6 @@ use crate::key::LockKey;
 use crate::quorum::Quorum;
 use crate::telemetry::Meters;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct ManagerInner {
     pub(crate) quorum: Arc<Quorum>,

@@ -25,12 +25,12 @@ use crate::util::time;
 pub(crate) use crate::telemetry::Failure;
 pub(crate) use crate::token::{LockOwner, Token, Tokens};
 pub(crate) use memory::MemoryNode;
-pub(crate) use redis::admin::facts::{Diagnosis, Found};
+pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 /// Every kind of node refuses the same keys, so that a test in memory finds such a key.
 pub(crate) use redis::keys::{MOST_PERMITS, PermitKeys, is_alias, permit_of, reserved};
 pub(crate) use reply::{Receive, ReplyTo};
-pub(crate) use request::{Action, Answer, Fence, Ownership, Remaining, Request, Scan};
+pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use stored::record::{
     Counts, EARLY_DIVISOR, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
 };
@@ -61,9 +61,9 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// Requests for one key are executed in the order in which they were sent. So a release always finds the lock that
     /// an earlier request has taken.
     ///
-    /// The node has to call [`Request::may_leave`] in the same step in which it fixes that order. It must not send the request
+    /// The node has to call [`NodeCommand::may_leave`] in the same step in which it fixes that order. It must not send the request
     /// after an error. Otherwise a request could take the lock after its release, or the release would skip this node.
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo);
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo);
 
     /// The holder of a lock, for a caller that waits for it. The node also reports the next change, if it can.
     fn watch(
@@ -101,7 +101,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Box::pin(async { Ok(state.await?.holder) })
     }
 
-    /// Takes the lock from its owner, even if the vote does not count. Returns the owner, and how long its mark stays.
+    /// Takes the lock from its owner, even if the vote does not count. Returns the owner, and how long its tombstone stays.
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
@@ -118,7 +118,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Diagnosis>> {
         Box::pin(ready(vec![Diagnosis {
             name: Arc::clone(self.name()),
-            found: Found::Embedded,
+            found: ServerFound::Embedded,
         }]))
     }
 }
@@ -192,12 +192,12 @@ pub(crate) struct KeyState {
 /// Takes a lock from its owner, for an operator.
 ///
 /// The owner may use the lock until it knows that the lock was taken, or until its lease ends. So the lock is not free
-/// at once. A [mark](crate::token::FORCED) with the name of the owner stays for the rest of the lease. The next renewal
-/// finds the mark, and the lock is lost. The release of the owner deletes the mark.
+/// at once. A [tombstone](crate::token::FORCED) with the name of the owner stays for the rest of the lease. The next renewal
+/// finds the tombstone, and the lock is lost. The release of the owner deletes the tombstone.
 #[derive(Debug)]
 pub(crate) struct ForceReleaseRequest {
     pub(crate) key: Arc<str>,
-    /// How long the mark stays if the lock is free or has no TTL. With `refused`, it always stays at least this long.
+    /// How long the tombstone stays if the lock is free or has no TTL. With `refused`, it always stays at least this long.
     pub(crate) keep: Duration,
     /// This owner must not get the lock back with its next renewal, even on nodes where the lock is free.
     pub(crate) refused: Option<LockOwner>,
@@ -308,29 +308,32 @@ pub(crate) mod testing {
         Ownership::new(key.into(), Tokens::default().fresh(None).expect("random"))
     }
 
-    pub(crate) fn acquire(owner: &Arc<Ownership>, ttl: Duration) -> Arc<Request> {
+    pub(crate) fn acquire(owner: &Arc<Ownership>, ttl: Duration) -> Arc<NodeCommand> {
         let (fence, lookup) = (None, None);
         let action = Action::Acquire { ttl, fence, lookup };
-        Request::new(owner, action, Deadline::within(TIMEOUT))
+        NodeCommand::new(owner, action, Deadline::within(TIMEOUT))
     }
 
-    pub(crate) fn renew(owner: &Arc<Ownership>, ttl: Duration, until: Instant) -> Arc<Request> {
+    pub(crate) fn renew(owner: &Arc<Ownership>, ttl: Duration, until: Instant) -> Arc<NodeCommand> {
         let fence = None;
         let action = Action::Renew { ttl, fence, until };
-        Request::new(owner, action, Deadline::within(TIMEOUT))
+        NodeCommand::new(owner, action, Deadline::within(TIMEOUT))
     }
 
-    pub(crate) fn release(owner: &Arc<Ownership>, keep: Option<Duration>) -> Arc<Request> {
+    pub(crate) fn release(owner: &Arc<Ownership>, keep: Option<Duration>) -> Arc<NodeCommand> {
         let action = Action::Release {
             keep,
             was_held: true,
             is_retry: false,
             record: None,
         };
-        Request::new(owner, action, Deadline::within(TIMEOUT))
+        NodeCommand::new(owner, action, Deadline::within(TIMEOUT))
     }
 
-    pub(crate) async fn ask(node: &dyn Node, request: &Arc<Request>) -> Result<Answer, NodeError> {
+    pub(crate) async fn ask(
+        node: &dyn Node,
+        request: &Arc<NodeCommand>,
+    ) -> Result<Answer, NodeError> {
         let (reply, answer) = ReplyTo::future(0);
         node.send(request, reply);
         answer.await.expect("each request is answered")

@@ -42,7 +42,7 @@ impl Ownership {
 
 /// A request, the same for all nodes.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct NodeCommand {
     pub(crate) owner: Arc<Ownership>,
     pub(crate) action: Action,
     pub(crate) deadline: Deadline,
@@ -159,7 +159,7 @@ pub(crate) struct Fence {
     pub(crate) ttl: Duration,
 }
 
-impl Request {
+impl NodeCommand {
     pub(crate) fn new(owner: &Arc<Ownership>, action: Action, deadline: Deadline) -> Arc<Self> {
         Arc::new(Self {
             owner: Arc::clone(owner),

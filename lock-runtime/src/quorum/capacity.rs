@@ -20,7 +20,6 @@ pub(crate) fn window(node_timeout: Duration) -> usize {
     requests.unwrap_or(usize::MAX).clamp(128, 2_048)
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Capacity {
     /// The locks that calls wait for.

@@ -10,7 +10,7 @@ use super::replies::Reply;
 use super::replies::{Collector, Inbox, stored_tokens};
 use super::rules::fence::{Block, Settled, proposal, settle};
 use crate::error::LockError;
-use crate::node::{Action, Fence, Request};
+use crate::node::{Action, Fence, NodeCommand};
 
 /// How often a larger token is proposed. More than two rounds are only needed while other clients propose tokens too.
 pub(super) const ROUNDS: u32 = 8;
@@ -121,7 +121,7 @@ impl Grant {
                 ttl: quorum.fences.ttl,
             };
             let action = Action::RaiseFence(fence);
-            let request = Request::new(&self.owner, action, quorum.deadline());
+            let request = NodeCommand::new(&self.owner, action, quorum.deadline());
             let accepted = Accepted { proposal, needed };
             let inbox = Inbox::new(quorum.nodes.len(), accepted);
             inbox.send(&quorum.nodes, &request, |node, _| {

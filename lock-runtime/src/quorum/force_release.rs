@@ -12,7 +12,7 @@ use crate::node::{
 };
 
 /// The holder that a forced release has found on one node.
-type Answer = Result<Option<Holder>, NodeError>;
+type FoundHolder = Result<Option<Holder>, NodeError>;
 
 /// The result on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl From<Option<Holder>> for Taken {
 }
 
 /// Whether the node would accept a renewal within this time.
-fn ends_before(answer: &Answer, time: Duration) -> bool {
+fn ends_before(answer: &FoundHolder, time: Duration) -> bool {
     match answer {
         Ok(Some(holder)) => holder.remaining.is_some_and(|remaining| remaining < time),
         Ok(None) => true,
@@ -103,34 +103,36 @@ fn ends_before(answer: &Answer, time: Duration) -> bool {
 
 /// Combines both answers of each node. The second request has refused `owner` for the time `longest`.
 fn results(
-    first: &[Answer],
-    second: &[Answer],
+    first: &[FoundHolder],
+    second: &[FoundHolder],
     owner: &LockOwner,
     longest: Duration,
 ) -> Vec<Result<Taken, NodeError>> {
     let both = || first.iter().zip(second);
-    let marks = both().map(|answers| match answers {
+    let tombstones = both().map(|answers| match answers {
         (Ok(first), Ok(second)) => {
             let found = second.as_ref().or(first.as_ref());
             Some(found.map_or(owner, |holder| &holder.owner).as_bytes())
         }
         _ => None,
     });
-    let marks: Vec<_> = marks.collect();
-    // If all nodes have answered, the holder was marked on each node where it had the lock.
-    let survivor = survivor(first, &marks).filter(|_| marks.contains(&None));
-    let results = both()
-        .zip(marks)
-        .map(|((first, second), mark)| match (survivor, mark) {
-            (Some(survivor), Some(mark)) if survivor != mark => Err(
-                "another client had the lock there, and its release lets the holder renew".into(),
-            ),
-            _ => taken(first, second, longest),
-        });
+    let tombstones: Vec<_> = tombstones.collect();
+    // If all nodes have answered, the holder has left a tombstone on each node where it had the lock.
+    let survivor = survivor(first, &tombstones).filter(|_| tombstones.contains(&None));
+    let results =
+        both()
+            .zip(tombstones)
+            .map(|((first, second), tombstone)| match (survivor, tombstone) {
+                (Some(survivor), Some(tombstone)) if survivor != tombstone => Err(
+                    "another client had the lock there, and its release lets the holder renew"
+                        .into(),
+                ),
+                _ => taken(first, second, longest),
+            });
     results.collect()
 }
 
-fn taken(first: &Answer, second: &Answer, longest: Duration) -> Result<Taken, NodeError> {
+fn taken(first: &FoundHolder, second: &FoundHolder, longest: Duration) -> Result<Taken, NodeError> {
     let found = first.clone()?;
     if !ends_before(first, longest) {
         return Ok(Taken::from(found));
@@ -144,7 +146,7 @@ fn taken(first: &Answer, second: &Answer, longest: Duration) -> Result<Taken, No
 }
 
 /// The owner that has the lock on most nodes, and the longest time for which it may use the lock.
-fn strongest(answers: &[Answer], max_ttl: Duration) -> Option<(LockOwner, Duration)> {
+fn strongest(answers: &[FoundHolder], max_ttl: Duration) -> Option<(LockOwner, Duration)> {
     let holders = || answers.iter().flatten().flatten();
     let by = |holder: &Holder| {
         let owner = holder.owner.clone();
@@ -155,10 +157,10 @@ fn strongest(answers: &[Answer], max_ttl: Duration) -> Option<(LockOwner, Durati
     Some((strongest.owner.clone(), times.max().unwrap_or(max_ttl)))
 }
 
-/// An owner that may hold the lock, and could get a majority again. `marks`: whose name the mark of each node has.
+/// An owner that may hold the lock, and could get a majority again. `tombstones`: whose name the tombstone of each node has.
 ///
-/// Only the marks with its own name stop it, because the release of another client deletes the mark of that client.
-fn survivor<'a>(answers: &'a [Answer], marks: &[Option<&[u8]>]) -> Option<&'a [u8]> {
+/// Only the tombstones with its own name stop it, because the release of another client deletes the tombstone of that client.
+fn survivor<'a>(answers: &'a [FoundHolder], tombstones: &[Option<&[u8]>]) -> Option<&'a [u8]> {
     let needed = majority(answers.len());
     let unknown = answers.iter().filter(|answer| answer.is_err()).count();
     let owners = answers
@@ -168,7 +170,10 @@ fn survivor<'a>(answers: &'a [Answer], marks: &[Option<&[u8]>]) -> Option<&'a [u
         .map(|holder| holder.owner.as_bytes());
     owners.clone().find(|owner| {
         let held = owners.clone().filter(|other| other == owner).count();
-        let unmarked = marks.iter().filter(|mark| **mark != Some(owner)).count();
-        held + unknown >= needed && unmarked >= needed
+        let without_tombstone = tombstones
+            .iter()
+            .filter(|tombstone| **tombstone != Some(owner))
+            .count();
+        held + unknown >= needed && without_tombstone >= needed
     })
 }

@@ -17,7 +17,6 @@ use crate::key::LockKey;
 use crate::node::{Fence, Kept, Ownership, Token};
 use crate::telemetry::CallMetrics;
 
-/// See the [module](self).
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct Grant {

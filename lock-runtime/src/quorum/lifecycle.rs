@@ -22,7 +22,6 @@ pub(crate) enum Origin {
     Running,
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     state: AtomicU8,

@@ -222,7 +222,7 @@ impl Quorum {
         let place = self.pacing.attempt(wanted.origin).await;
         let place = place.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
         // A second proposal of a result is not renewed.
-        if wanted.lookup != Some(Lookup::Result(Recall::Over)) {
+        if wanted.lookup != Some(Lookup::Result(Recall::IgnoreResult)) {
             self.capacity.check_renewals(&wanted.key)?;
         }
         self.backlogs.send_now(&wanted.key);

@@ -8,7 +8,7 @@ use super::replies::{Count, Inbox, decide};
 use super::rules::validity;
 use super::rules::votes::Decision;
 use crate::error::{NodeVote, Vote};
-use crate::node::{Action, Answer, Fence, Ownership, Request};
+use crate::node::{Action, Answer, Fence, NodeCommand, Ownership};
 
 /// One renewal. The lock may be released while it runs. No request of it is sent after the release.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Renewal {
             fence,
             until: until.into(),
         };
-        let request = Request::new(&owner, action, quorum.deadline());
+        let request = NodeCommand::new(&owner, action, quorum.deadline());
         let is_enough: Count = |replies| decide(replies).is_some();
         let inbox = Inbox::new(quorum.nodes.len(), is_enough);
         inbox.send(&quorum.nodes, &request, |_, _| true);

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use smallvec::SmallVec;
 
 use super::rules::votes::{self, Ballot, Decision};
-use crate::node::{Answer, Node, NodeError, Receive, ReplyTo, Request};
+use crate::node::{Answer, Node, NodeCommand, NodeError, Receive, ReplyTo};
 use crate::util::mutex::Locked;
 
 /// The answer of one node. `None`: it has not answered yet.
@@ -65,7 +65,6 @@ impl Collector for Count {
     }
 }
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Inbox<C> {
     pub(super) collector: C,
@@ -99,7 +98,7 @@ impl<C: Collector> Inbox<C> {
     pub(super) fn send(
         self: &Arc<Self>,
         nodes: &[Arc<dyn Node>],
-        request: &Arc<Request>,
+        request: &Arc<NodeCommand>,
         chosen: impl Fn(usize, &Reply) -> bool,
     ) -> bool {
         let mut was_sent = false;

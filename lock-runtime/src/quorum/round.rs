@@ -1,5 +1,7 @@
 //! One request for a lock to all nodes, with one owner token. After a split vote, an attempt needs several rounds.
 
+mod lookup;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,10 +13,9 @@ use super::verdict::refusal::{self, is_objection};
 use super::verdict::{NotAcquired, done, lacks_record, verdict};
 use super::{Quorum, Wanted};
 use crate::error::LockError;
-use crate::node::{Action, Answer, Kept, Lookup, Request};
+use crate::node::{Action, Answer, Kept, Lookup, NodeCommand};
 use crate::telemetry::{self, QuorumOutcome};
 
-/// See the [module](self).
 pub(super) struct Round {
     pub(super) grant: Grant,
     pub(super) wanted: Wanted,
@@ -73,7 +74,7 @@ impl Round {
 
     fn send(&self, action: Action, chosen: impl Fn(usize, &Reply) -> bool) {
         let quorum = &self.grant.quorum;
-        let request = Request::new(&self.grant.owner, action, quorum.deadline());
+        let request = NodeCommand::new(&self.grant.owner, action, quorum.deadline());
         self.replies.send(&quorum.nodes, &request, chosen);
     }
 

@@ -18,7 +18,7 @@ use super::Quorum;
 use crate::node::{Deadline, FIRST_CONNECTION, NodeError, VotingState};
 use crate::telemetry::report;
 
-/// See the [module](self). It is over when the sender is dropped. The default is over.
+/// It is over when the sender is dropped. The default is over.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Startup(Option<watch::Receiver<()>>);
 

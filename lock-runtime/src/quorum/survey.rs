@@ -16,7 +16,6 @@ use crate::node::{Answer, LockOwner, Survey, Watch};
 /// About how many bytes the question for one key has without the key.
 const COMMAND: usize = 64;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct Vacancies {
     /// The permits that a majority would grant.

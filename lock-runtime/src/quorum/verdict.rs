@@ -3,11 +3,11 @@
 pub(super) mod refusal;
 
 use super::replies::{Reply, count, decide};
-use super::rules::votes::Decision;
-use super::stored::{record, result};
+use super::rules::votes::{Decision, majority};
+use super::stored::{record, records};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Answer, Counts, Kept, Lookup};
+use crate::node::{Answer, Counts, Kept, KeptResult, Lookup, Recall};
 use crate::telemetry::Outcome;
 
 /// Why a caller has no lock.
@@ -63,7 +63,7 @@ pub(super) fn verdict(lookup: Option<Lookup>, replies: &[Reply]) -> Decision {
 pub(super) fn done(lookup: Option<Lookup>, replies: &[Reply]) -> Option<Kept> {
     match lookup? {
         Lookup::Job(job) => record::done(job, replies).map(Kept::Run),
-        Lookup::Result(recall) => result::chosen(recall, replies).map(Kept::Result),
+        Lookup::Result(recall) => chosen(recall, replies).map(Kept::Result),
     }
 }
 
@@ -74,4 +74,18 @@ pub(super) fn lacks_record(lookup: Option<Lookup>, replies: &[Reply]) -> bool {
         && count(replies, |answer| {
             matches!(answer, Ok(Answer::Granted { .. }))
         }) > 0
+}
+
+/// The result that a majority has under one token.
+fn chosen(recall: Recall, replies: &[Reply]) -> Option<KeptResult> {
+    let results = records(replies).filter_map(Kept::result);
+    let is_chosen = |result: &&KeptResult| {
+        let same = results.clone().filter(|other| other.token == result.token);
+        same.count() >= majority(replies.len())
+    };
+    let chosen = KeptResult::latest(results.clone().filter(is_chosen))?;
+    (!chosen.was_cleared() && recall != Recall::Clear).then(|| KeptResult {
+        is_chosen: true,
+        ..chosen.clone()
+    })
 }

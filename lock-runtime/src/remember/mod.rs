@@ -111,7 +111,7 @@ impl LockRequest {
     pub fn remember(mut self, time: Duration) -> LockRequest<Remember> {
         self.options.remember = Some(Box::new(Remembering {
             life: time,
-            request: None,
+            request_hash: None,
             template: None,
         }));
         self.finish_on_cancel().typed()
@@ -123,7 +123,7 @@ impl<C> LockRequest<Remember<C>> {
     /// order of a map does not matter, but the order of a set does: use a `BTreeSet`.
     pub fn request(mut self, request: &(impl Serialize + ?Sized)) -> Self {
         if let Some(remember) = &mut self.options.remember {
-            remember.request = Some(fingerprint(request));
+            remember.request_hash = Some(fingerprint(request));
         }
         self
     }
@@ -264,7 +264,7 @@ impl Guard {
             } else {
                 Kind::NoValue
             },
-            request: request(options).map(Box::from),
+            request_hash: request(options).map(Box::from),
             payload: json.unwrap_or_else(String::into_bytes).into(),
         });
         let life = options
@@ -298,7 +298,7 @@ impl Guard {
     /// Counts a call whose body does not run.
     pub(crate) fn count(&self, error: Option<&LockError>) {
         let outcome = match error {
-            None => ResultOutcome::Stored,
+            None => ResultOutcome::Replayed,
             Some(LockError::Conflict { .. }) => ResultOutcome::Conflict,
             Some(LockError::Unreadable { .. }) => ResultOutcome::Unreadable,
             Some(LockError::NodesFull { .. }) => ResultOutcome::Full,
@@ -320,7 +320,13 @@ pub(crate) fn warn_of_change(name: &'static str) {
 }
 
 pub(crate) fn request(options: &LockOptions) -> Option<&[u8]> {
-    options.remember.as_ref()?.request.as_ref()?.as_deref().ok()
+    options
+        .remember
+        .as_ref()?
+        .request_hash
+        .as_ref()?
+        .as_deref()
+        .ok()
 }
 
 /// The stored value. Requests are only compared if both calls have one, so a rollout can add `request`.
@@ -331,7 +337,7 @@ pub(crate) fn read<W, T: Serialize + DeserializeOwned>(
 ) -> Result<W, LockError> {
     let (name, key) = (options.name, options.first_key());
     if request(options)
-        .zip(content.request.as_deref())
+        .zip(content.request_hash.as_deref())
         .is_some_and(|(own, stored)| own != stored)
     {
         return Err(LockError::Conflict { key });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::lease::LeaseInner;
-use crate::local_queue::QueuePermit;
+use crate::local_queue::Turn;
 use crate::node::{Content, Kept, Kind};
 use crate::quorum::Grant;
 use crate::telemetry::{CALL_LINES, ResultOutcome, report};
@@ -22,14 +22,8 @@ pub(super) struct FreshResult {
 
 impl FreshResult {
     /// Queues the release. The rest runs on the thread of the manager, so it continues if the caller is gone. The callers
-    /// behind the permit wait for the result, so none of them runs the function while the nodes are in doubt.
-    pub(super) fn store(
-        self,
-        lease: &LeaseInner,
-        permit: Option<QueuePermit>,
-        grant: Grant,
-        is_held: bool,
-    ) {
+    /// behind the turn wait for the result, so none of them runs the function while the nodes are in doubt.
+    pub(super) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
         let (options, metrics) = (&lease.options, lease.metrics.clone());
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);
@@ -48,8 +42,8 @@ impl FreshResult {
             metrics.result(outcome);
             log(name, outcome);
             let chosen = Arc::clone(&result.content);
-            if let Some(permit) = permit {
-                permit.record_done(lookup, &Kept::Result(result));
+            if let Some(turn) = turn {
+                turn.record_done(lookup, &Kept::Result(result));
             }
             if outcome == ResultOutcome::Superseded {
                 let _ = self.caller.send(chosen);

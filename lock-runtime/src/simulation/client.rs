@@ -12,7 +12,6 @@ use super::clock::Clock;
 use super::network::Shared;
 use super::workload;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Client {
     number: usize,

@@ -6,7 +6,6 @@ use futures_util::FutureExt;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, advance};
 
-/// See the [module](self).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     start: Instant,

@@ -92,7 +92,6 @@ impl Situation {
     ];
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Coverage(BTreeMap<Situation, u64>);
 

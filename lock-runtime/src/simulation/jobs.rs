@@ -35,7 +35,6 @@ struct Run {
     informed: Vec<(usize, u64)>,
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Jobs {
     runs: Vec<Run>,

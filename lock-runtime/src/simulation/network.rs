@@ -119,7 +119,6 @@ impl ClientStatus {
     }
 }
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Network {
     scenario: Arc<Scenario>,

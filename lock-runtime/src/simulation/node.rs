@@ -11,11 +11,10 @@ use super::clock::Clock;
 use super::network::{ConnectResult, Shared};
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeError, Pending,
-    ReplyTo, Request, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeCommand, NodeError,
+    Pending, ReplyTo, VotingState, WaiterId, Watched,
 };
 
-/// See the [module](self).
 #[derive(Clone)]
 pub(super) struct SimulatedNode {
     name: Arc<str>,
@@ -86,7 +85,11 @@ impl SimulatedNode {
         }
     }
 
-    async fn execute(&self, request: &Arc<Request>, position: usize) -> Result<Answer, NodeError> {
+    async fn execute(
+        &self,
+        request: &Arc<NodeCommand>,
+        position: usize,
+    ) -> Result<Answer, NodeError> {
         let incarnation = self.connect().await?;
         if matches!(request.action, Action::Acquire { .. } | Action::Look) {
             self.check_vote(incarnation)?;
@@ -136,7 +139,7 @@ impl Node for SimulatedNode {
         &self.name
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         if matches!(request.action, Action::Acquire { .. } | Action::Look) {
             // The attempt has begun, even if the client is paused before the request leaves.
             let (owner, recorder) = (&request.owner, &mut self.shared.network().recorder);

@@ -98,7 +98,6 @@ struct ForceReleased {
     at: u64,
 }
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
     pub(super) log: Vec<Entry>,

@@ -1,6 +1,5 @@
 //! The random numbers of a simulated world. The algorithm is `SplitMix64` (Steele, Lea and Flood, 2014).
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Rng(u64);
 

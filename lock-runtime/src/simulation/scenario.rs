@@ -101,7 +101,6 @@ struct Silence {
     to: u64,
 }
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Scenario {
     pub(super) seed: u64,

@@ -13,12 +13,12 @@ use super::clock::Clock;
 use super::scenario::{Mutant, Scenario};
 use crate::node::{
     Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, KeyState, MemoryNode, Node,
-    NodeError, Ownership, Pending, ReplyTo, Request, Token,
+    NodeCommand, NodeError, Ownership, Pending, ReplyTo, Token,
 };
 
 #[derive(Clone, Debug)]
 pub(super) enum ServerRequest {
-    Lock(Arc<Request>),
+    Lock(Arc<NodeCommand>),
     Inspect(Arc<str>),
     /// Returns the holder. The server then reports the next change.
     Watch(Subscription),
@@ -121,7 +121,6 @@ impl ServerTime {
     }
 }
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Server {
     scenario: Arc<Scenario>,
@@ -138,7 +137,7 @@ pub(super) struct Server {
     /// The last request has left a record, and no other client had the lock.
     is_informed: bool,
     /// A record that is stored after the next request. Only a mutant uses it.
-    late_record: Option<Arc<Request>>,
+    late_record: Option<Arc<NodeCommand>>,
 }
 
 impl Server {
@@ -225,7 +224,7 @@ impl Server {
             .saturating_sub(Duration::from_millis(1))
     }
 
-    fn lock(&mut self, client: usize, request: &Request) -> Result<Answer, NodeError> {
+    fn lock(&mut self, client: usize, request: &NodeCommand) -> Result<Answer, NodeError> {
         let (key, mut token) = (&request.owner.key, request.owner.token.clone());
         let record = match &request.action {
             Action::Release {
@@ -278,7 +277,7 @@ impl Server {
         // would reject such a request, so the request gets a new `Ownership`.
         let owner = Ownership::new(Arc::clone(key), token.clone());
         let late_record = self.late_record.take_if(|late| late.owner.token != token);
-        let mut answer = self.ask_memory(&Request::new(&owner, action, no_wait()))?;
+        let mut answer = self.ask_memory(&NodeCommand::new(&owner, action, no_wait()))?;
         if let Some(late) = late_record {
             self.ask_memory(&late)?;
         }
@@ -300,7 +299,7 @@ impl Server {
     }
 
     /// Stores or deletes a mark. That changes no lock.
-    fn mark(&self, request: &Request) -> Result<Answer, NodeError> {
+    fn mark(&self, request: &NodeCommand) -> Result<Answer, NodeError> {
         let mut action = request.action.clone();
         match &mut action {
             Action::Mark { cleared, .. } if self.scenario.has(Mutant::MarksReplaceOthers) => {
@@ -311,7 +310,7 @@ impl Server {
             }
             _ => {}
         }
-        match self.ask_memory(&Request::new(&request.owner, action, no_wait()))? {
+        match self.ask_memory(&NodeCommand::new(&request.owner, action, no_wait()))? {
             Answer::Marked(_) | Answer::NotOurs
                 if self.scenario.has(Mutant::RefusedMarksAreConfirmed) =>
             {
@@ -322,7 +321,7 @@ impl Server {
     }
 
     /// Changes the answer as a mutant of results does.
-    fn falsify(&self, request: &Request, answer: &mut Answer) {
+    fn falsify(&self, request: &NodeCommand, answer: &mut Answer) {
         match (&request.action, &mut *answer) {
             (_, Answer::Granted { record, .. })
                 if self.scenario.has(Mutant::GrantsHideTheResult) =>
@@ -342,7 +341,7 @@ impl Server {
     }
 
     /// A release leaves this record. Returns what the node stores.
-    fn inform(&mut self, request: &Request, mut record: Kept) -> Option<Kept> {
+    fn inform(&mut self, request: &NodeCommand, mut record: Kept) -> Option<Kept> {
         if let Kept::Result(result) = &mut record {
             result.is_chosen |= self.scenario.has(Mutant::ResultsIgnoreTheFence);
             result.keeps_lock &=
@@ -367,7 +366,7 @@ impl Server {
                 is_retry: true,
                 record: Some(record),
             };
-            self.late_record = Some(Request::new(&owner, action, no_wait()));
+            self.late_record = Some(NodeCommand::new(&owner, action, no_wait()));
             return None;
         }
         Some(record).filter(|_| has_lock || !self.scenario.has(Mutant::RecordsNeedTheLock))
@@ -378,7 +377,7 @@ impl Server {
         std::mem::take(&mut self.is_informed)
     }
 
-    fn ask_memory(&self, request: &Arc<Request>) -> Result<Answer, NodeError> {
+    fn ask_memory(&self, request: &Arc<NodeCommand>) -> Result<Answer, NodeError> {
         let (reply, mut answer) = ReplyTo::future(0);
         self.memory.send(request, reply);
         answer.try_recv().expect("a memory node answers at once")
@@ -407,7 +406,7 @@ impl Server {
                 is_retry: false,
                 record: None,
             };
-            self.ask_memory(&Request::new(&owner, action, no_wait()))?;
+            self.ask_memory(&NodeCommand::new(&owner, action, no_wait()))?;
             return Ok(holder);
         }
         completed(Arc::clone(&self.memory).force_release(Arc::new(request)))

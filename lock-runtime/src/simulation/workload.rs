@@ -1,6 +1,8 @@
 //! The work of the clients. They acquire, hold and release locks in all ways that the crate offers.
 
 #[cfg(feature = "remember")]
+mod history;
+#[cfg(feature = "remember")]
 mod no_return;
 #[cfg(feature = "remember")]
 mod payments;

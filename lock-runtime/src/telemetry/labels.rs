@@ -70,7 +70,7 @@ labels! {
     ResultOutcome {
         /// The function ran, and a majority has its result.
         Fresh = "fresh",
-        Stored = "stored",
+        Replayed = "stored",
         Conflict = "conflict",
         Unreadable = "unreadable",
         Full = "nodes_full",

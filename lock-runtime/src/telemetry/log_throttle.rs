@@ -24,7 +24,6 @@ pub(crate) static OUTAGE_LINES: LogThrottle = LogThrottle::new(PAUSE);
 /// The lines about settings, which are written once.
 pub(crate) static SETTING_LINES: LogThrottle = LogThrottle::new(Duration::MAX);
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(crate) struct LogThrottle {
     /// For how long a line is not repeated.

@@ -11,7 +11,6 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// The number of lines in that time. Each reason can be different.
 const MAX_LINES: usize = 16;
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct RecentReasons(Vec<(Arc<str>, Instant)>);
 

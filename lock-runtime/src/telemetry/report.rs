@@ -11,7 +11,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-type Report = Box<dyn FnOnce() + Send>;
+type LateReport = Box<dyn FnOnce() + Send>;
 
 /// How many reports may wait. Further ones are dropped and counted.
 const MOST: usize = 1 << 14;
@@ -19,7 +19,7 @@ const MOST: usize = 1 << 14;
 /// The pause after reports. Everything that is queued meanwhile needs no wake-up.
 const PAUSE: Duration = Duration::from_millis(10);
 
-static REPORTS: Reports = Reports::new();
+static REPORTS: Reporter = Reporter::new();
 
 thread_local! {
     /// Whether this thread must not wait for a log writer.
@@ -40,13 +40,13 @@ pub(crate) fn report(report: impl FnOnce() + Send + 'static) {
     }
 }
 
-struct Reports {
-    queue: Mutex<Queue>,
+struct Reporter {
+    queue: Mutex<ReportQueue>,
     filled: Condvar,
 }
 
-struct Queue {
-    reports: Vec<Report>,
+struct ReportQueue {
+    reports: Vec<LateReport>,
     dropped: u64,
     thread: Thread,
 }
@@ -58,9 +58,9 @@ enum Thread {
     Running,
 }
 
-impl Reports {
+impl Reporter {
     const fn new() -> Self {
-        let queue = Queue {
+        let queue = ReportQueue {
             reports: Vec::new(),
             dropped: 0,
             thread: Thread::None,
@@ -71,7 +71,7 @@ impl Reports {
         }
     }
 
-    fn push(&'static self, report: Report) {
+    fn push(&'static self, report: LateReport) {
         let mut queue = self.queue();
         if queue.reports.len() >= MOST {
             queue.dropped += 1;
@@ -117,7 +117,7 @@ impl Reports {
     }
 
     /// Waits for reports. Also returns how many were dropped.
-    fn next(&self) -> (Vec<Report>, u64) {
+    fn next(&self) -> (Vec<LateReport>, u64) {
         let mut queue = self.queue();
         while queue.reports.is_empty() {
             queue.thread = Thread::Waiting;
@@ -130,7 +130,7 @@ impl Reports {
         (mem::take(&mut queue.reports), mem::take(&mut queue.dropped))
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, ReportQueue> {
         self.queue.locked()
     }
 }
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_report_that_blocks_does_not_block_an_urgent_thread() {
-        static REPORTS: Reports = Reports::new();
+        static REPORTS: Reporter = Reporter::new();
         let (block, blocked) = sync_channel::<()>(0);
         let (done, is_done) = channel();
         let started = done.clone();

@@ -18,7 +18,6 @@ use crate::util::time;
 /// The outcome if the lease ended before the function.
 const LOST: &str = "lost";
 
-/// See the [module](self).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallSpan(Option<Arc<Open>>);
 

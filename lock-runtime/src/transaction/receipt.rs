@@ -97,7 +97,7 @@ fn parse(answer: &[u8]) -> Option<Done> {
         let (request, json) = word(result)?;
         return Some(Done::Result(Content {
             kind: Kind::Value,
-            request: (request != b"-").then(|| request.into()),
+            request_hash: (request != b"-").then(|| request.into()),
             payload: json.into(),
         }));
     }

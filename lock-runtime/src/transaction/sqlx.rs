@@ -15,7 +15,7 @@ pub fn unprepared<P>(pool: &P) -> Unprepared<'_, P> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum Progress {
     Idle,
     Open,
     /// sqlx 0.8 does not know of a transaction whose `BEGIN` was cancelled or has failed halfway.
@@ -44,7 +44,7 @@ macro_rules! implement {
         use $sqlx::types::Type;
         use futures_util::future::BoxFuture;
 
-        use super::{CLEAN_UP, State, Unprepared};
+        use super::{CLEAN_UP, Progress, Unprepared};
         use crate::transaction::limits::in_two_waits;
         use crate::transaction::{Database, DatabaseError, Dialect, Session};
 
@@ -77,12 +77,12 @@ macro_rules! implement {
         }
 
         /// A connection that only returns to its pool if it is in no transaction.
-        struct Taken<DB: Bytes> {
+        struct Checkout<DB: Bytes> {
             connection: PoolConnection<DB>,
-            state: State,
+            state: Progress,
         }
 
-        impl<DB: Bytes> Taken<DB> {
+        impl<DB: Bytes> Checkout<DB> {
             fn depth(&self) -> usize {
                 DB::TransactionManager::get_transaction_depth(&self.connection)
             }
@@ -97,30 +97,30 @@ macro_rules! implement {
                 while self.depth() > 0 {
                     DB::TransactionManager::rollback(&mut self.connection).await?;
                 }
-                if self.state == State::Beginning && dialect == Dialect::Postgres {
+                if self.state == Progress::Beginning && dialect == Dialect::Postgres {
                     DB::send(&mut self.connection, "ROLLBACK").await?;
                 }
-                self.state = State::Idle;
+                self.state = Progress::Idle;
                 Ok(())
             }
         }
 
-        impl<DB: Bytes> Drop for Taken<DB> {
+        impl<DB: Bytes> Drop for Checkout<DB> {
             fn drop(&mut self) {
-                if self.state != State::Idle {
+                if self.state != Progress::Idle {
                     self.connection.close_on_drop();
                 }
             }
         }
 
         pub struct Pooled<DB: Bytes> {
-            taken: Option<Taken<DB>>,
+            taken: Option<Checkout<DB>>,
             dialect: Dialect,
             is_prepared: bool,
         }
 
         impl<DB: Bytes> Pooled<DB> {
-            fn taken(&mut self) -> &mut Taken<DB> {
+            fn taken(&mut self) -> &mut Checkout<DB> {
                 match &mut self.taken {
                     Some(taken) => taken,
                     None => unreachable!("only `drop` takes the connection"),
@@ -151,7 +151,7 @@ macro_rules! implement {
                 let acquire = |time| async move { $sqlx::rt::timeout(time, self.acquire()).await.ok() };
                 let connection = in_two_waits(self.options().get_acquire_timeout(), acquire).await;
                 let connection = connection.unwrap_or(Err(Error::PoolTimedOut));
-                let taken = Some(Taken { connection: connection.map_err(convert)?, state: State::Idle });
+                let taken = Some(Checkout { connection: connection.map_err(convert)?, state: Progress::Idle });
                 Ok(Pooled { taken, dialect, is_prepared: true })
             }
         }
@@ -181,7 +181,7 @@ macro_rules! implement {
             async fn query(&mut self, sql: &'static str, parameters: &[&[u8]]) -> Result<Option<Vec<u8>>, DatabaseError> {
                 let is_prepared = self.is_prepared;
                 // sqlx sends a statement in two steps. A pooler only keeps them on one connection inside a transaction.
-                let needs_transaction = !is_prepared && self.taken().state == State::Idle;
+                let needs_transaction = !is_prepared && self.taken().state == Progress::Idle;
                 if needs_transaction {
                     self.begin("BEGIN").await?;
                 }
@@ -196,12 +196,12 @@ macro_rules! implement {
 
             async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
                 let taken = self.taken();
-                taken.state = State::Beginning;
+                taken.state = Progress::Beginning;
                 if taken.depth() > 0 {
                     return Err(DatabaseError::new(Some("25P02"), "the pool has a connection with an open transaction"));
                 }
                 DB::TransactionManager::begin(&mut taken.connection, Some($statement(sql))).await.map_err(convert)?;
-                taken.state = State::Open;
+                taken.state = Progress::Open;
                 Ok(())
             }
 
@@ -212,15 +212,15 @@ macro_rules! implement {
                     return Err(DatabaseError::new(Some("25000"), "the function has left a savepoint open"));
                 }
                 DB::TransactionManager::commit(&mut taken.connection).await.map_err(convert)?;
-                taken.state = State::Idle;
+                taken.state = Progress::Idle;
                 Ok(())
             }
 
             async fn rollback(&mut self) -> Result<(), DatabaseError> {
                 let taken = self.taken();
                 DB::TransactionManager::rollback(&mut taken.connection).await.map_err(convert)?;
-                if taken.state == State::Open && taken.depth() == 0 {
-                    taken.state = State::Idle;
+                if taken.state == Progress::Open && taken.depth() == 0 {
+                    taken.state = Progress::Idle;
                 }
                 Ok(())
             }
@@ -232,7 +232,7 @@ macro_rules! implement {
             /// SQLite has no network, and its connection may have the only copy of a database in memory.
             fn discard(&mut self) {
                 if self.dialect == Dialect::Postgres {
-                    self.taken().state = State::Discarded;
+                    self.taken().state = Progress::Discarded;
                 }
             }
         }
@@ -240,7 +240,7 @@ macro_rules! implement {
         impl<DB: Bytes> Drop for Pooled<DB> {
             fn drop(&mut self) {
                 let dialect = self.dialect;
-                let Some(mut taken) = self.taken.take_if(|taken| matches!(taken.state, State::Open | State::Beginning)) else {
+                let Some(mut taken) = self.taken.take_if(|taken| matches!(taken.state, Progress::Open | Progress::Beginning)) else {
                     return;
                 };
                 $sqlx::rt::spawn(async move {

@@ -11,7 +11,6 @@ use super::time;
 /// A timer does not follow a wall clock that is set. So a long sleep reads the clock again after this time.
 const STEP_SECONDS: u64 = 10;
 
-/// See the [module](self).
 #[derive(Clone)]
 pub(crate) enum WallClock {
     System,

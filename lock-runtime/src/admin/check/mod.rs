@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::node::redis::admin::facts::{Diagnosis, Found};
+use crate::node::redis::admin::facts::{Diagnosis, ServerFound};
 use crate::node::{Deadline, Node};
 use crate::quorum::Quorum;
 
@@ -34,7 +34,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
     });
     let stopped = |node: &Arc<dyn Node>| {
         let name = Arc::clone(node.name());
-        let found = Found::Down("the lock manager has stopped".into());
+        let found = ServerFound::Down("the lock manager has stopped".into());
         vec![Diagnosis { name, found }]
     };
     let diagnoses = diagnoses

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::finding::{DownCause, Finding, Severity};
 use super::findings::{Deployment, findings, lacks};
 use crate::node::VotingState;
-use crate::node::redis::admin::facts::{Diagnosis, Facts, Found, Missing};
+use crate::node::redis::admin::facts::{Diagnosis, Facts, Missing, ServerFound};
 use crate::util::fmt::Table;
 
 const NO_PERMISSION: &str = "no permission";
@@ -114,8 +114,8 @@ impl ServerReport {
             replicas: None,
         };
         match &server.found {
-            Found::Embedded => report.version = Some("embedded".into()),
-            Found::Down(error) => {
+            ServerFound::Embedded => report.version = Some("embedded".into()),
+            ServerFound::Down(error) => {
                 report.state = if error.cause.is_wrong_server() {
                     ServerState::Refused
                 } else {
@@ -123,7 +123,7 @@ impl ServerReport {
                 };
                 report.cause = Some(error.cause);
             }
-            Found::Facts(facts) => {
+            ServerFound::Facts(facts) => {
                 report.state = ServerState::of(facts);
                 report.round_trip = Some(facts.round_trip);
                 if let Ok(info) = &facts.info {

@@ -6,14 +6,13 @@ use crate::admin;
 use crate::admin::LockStatus;
 use crate::error::{LastRun, LockError};
 use crate::jobs::call::note_success;
-use crate::jobs::reports::Report;
+use crate::jobs::reports::JobReport;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::util::fmt::Utc;
 
 /// After a long outage, only so many due times get a line.
 const MOST_LINES: usize = 32;
 
-/// See the [module](self).
 #[derive(Default)]
 pub(super) struct Missed {
     /// Each due time up to this time has succeeded, or was logged.
@@ -27,7 +26,7 @@ pub(super) struct Unknown;
 
 impl Missed {
     /// Returns whether a run is under way, although its window has closed.
-    pub(super) async fn check(&mut self, report: &Report) -> Result<bool, Unknown> {
+    pub(super) async fn check(&mut self, report: &JobReport) -> Result<bool, Unknown> {
         let Some(Schedule::Cron(window)) = report.options.schedule else {
             return Ok(false);
         };
@@ -76,7 +75,7 @@ impl Missed {
     }
 
     /// Logs the due times after the last run, up to and including `until`.
-    fn log(&mut self, report: &Report, last: Option<&LastRun>, until: SystemTime) {
+    fn log(&mut self, report: &JobReport, last: Option<&LastRun>, until: SystemTime) {
         let from = self.settled.max(last.and_then(LastRun::due)).or(self.start);
         self.settled = self.settled.max(Some(until));
         let (name, timetable) = (report.options.name, report.options.timetable());

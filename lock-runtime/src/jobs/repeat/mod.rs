@@ -21,7 +21,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::sleep;
 
 use super::AsyncMethod;
-use super::reports::{InvalidKeys, JobId, Report, Reports};
+use super::reports::{InvalidKeys, JobId, JobReport, Reports};
 use crate::error::{LockError, Redacted, panic_text, without_keys};
 use crate::manager::LockManager;
 use crate::quorum::NotAcquired;
@@ -239,7 +239,7 @@ impl Repeating {
     /// Returns futures that end when there is a reason for the next call.
     async fn plan(
         &mut self,
-        reports: HashMap<JobId, Report>,
+        reports: HashMap<JobId, JobReport>,
         failure: Option<String>,
     ) -> FuturesUnordered<BoxFuture<'static, ()>> {
         let is_cut_short = failure.is_some() || reports.is_empty();

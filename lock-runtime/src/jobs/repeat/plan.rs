@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::missed::Missed;
 use crate::error::LockError;
-use crate::jobs::reports::{Pause, Report};
+use crate::jobs::reports::{JobReport, Pause};
 use crate::key::LockKey;
 use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, Kept};
@@ -46,7 +46,6 @@ struct Failures {
     end: Instant,
 }
 
-/// See the [module](self).
 pub(super) struct Plan {
     pub(super) pause: Option<Pause>,
     /// How many calls in a row have not reached the job.
@@ -72,7 +71,7 @@ impl Plan {
     /// `failure`: the error or the panic of the closure.
     pub(super) async fn update(
         &mut self,
-        report: &Report,
+        report: &JobReport,
         attempts: u32,
         failure: Option<&str>,
     ) -> Wake {
@@ -87,7 +86,7 @@ impl Plan {
     /// `None`: an outage or a wrong clock, which is in the log already.
     async fn next_call(
         &mut self,
-        report: &Report,
+        report: &JobReport,
         attempts: u32,
         failure: Option<&str>,
     ) -> Option<Wake> {
@@ -133,7 +132,7 @@ impl Plan {
 
     fn failed(
         &mut self,
-        report: &Report,
+        report: &JobReport,
         schedule: Schedule,
         attempts: u32,
         failure: Option<&str>,
@@ -178,7 +177,7 @@ impl Plan {
         }
     }
 
-    fn back_off(&mut self, report: &Report) -> Wake {
+    fn back_off(&mut self, report: &JobReport) -> Wake {
         let quorum = &report.manager.quorum;
         let longest = match report.options.schedule {
             Some(Schedule::Every(every)) => every,
@@ -195,7 +194,7 @@ impl Plan {
     }
 
     /// Logs the next due time once.
-    fn announce(&mut self, report: &Report, wake: Option<&Wake>) {
+    fn announce(&mut self, report: &JobReport, wake: Option<&Wake>) {
         let quorum = &report.manager.quorum;
         let next = match (report.options.schedule, wake) {
             _ if self.is_announced => return,

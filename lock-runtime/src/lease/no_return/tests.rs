@@ -9,8 +9,8 @@ use tokio::time::sleep;
 
 use crate::manager::{LockManager, ManagerInner};
 use crate::node::{
-    Action, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, Ownership, Pending,
-    ReplyTo, Request, VotingState, WaiterId, Watched,
+    Action, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
+    Ownership, Pending, ReplyTo, VotingState, WaiterId, Watched,
 };
 use crate::quorum::{Fences, Quorum};
 use crate::runtime::Runtime;
@@ -23,7 +23,7 @@ const TTL: Duration = Duration::from_secs(1);
 struct Connection {
     node: Arc<MemoryNode>,
     is_late: fn(&Action) -> bool,
-    late: Mutex<Vec<(Arc<Request>, ReplyTo)>>,
+    late: Mutex<Vec<(Arc<NodeCommand>, ReplyTo)>>,
     /// The node executes the next mark, and the link breaks before the answer.
     breaks_behind_mark: AtomicBool,
     is_broken: AtomicBool,
@@ -55,7 +55,7 @@ impl Node for Connection {
         self.node.name()
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         if matches!(request.action, Action::Mark { .. })
             && self.breaks_behind_mark.swap(false, SeqCst)
         {
@@ -72,7 +72,7 @@ impl Node for Connection {
         }
         // The request has left, so a later decision does not stop it.
         let owner = Ownership::new(Arc::clone(&request.owner.key), request.owner.token.clone());
-        let request = Request::new(&owner, request.action.clone(), request.deadline);
+        let request = NodeCommand::new(&owner, request.action.clone(), request.deadline);
         self.late.locked().push((request, reply));
     }
 

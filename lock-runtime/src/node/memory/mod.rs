@@ -17,17 +17,16 @@ use futures_util::future::BoxFuture;
 use super::watch::Watches;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
-    LockOwner, Lookup, MOST_AHEAD, Node, NodeError, Ownership, Pending, Recall, ReplyTo, Request,
-    Scan, Survey, Token, VotingState, WaiterId, Watched,
+    LockOwner, Lookup, MOST_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Recall,
+    ReplyTo, Scan, Survey, Token, VotingState, WaiterId, Watched,
 };
-use super::{Diagnosis, Found};
+use super::{Diagnosis, ServerFound};
 use crate::token::FORCED;
 use crate::util::mutex::Locked;
 use crate::util::time;
 use crate::util::wall_clock::WallClock;
 use state::State;
 
-/// See the [module](self).
 pub(crate) struct MemoryNode {
     name: Arc<str>,
     is_available: AtomicBool,
@@ -150,7 +149,7 @@ impl MemoryNode {
         }))
     }
 
-    fn execute(&self, request: &Request, position: usize) -> Result<Answer, NodeError> {
+    fn execute(&self, request: &NodeCommand, position: usize) -> Result<Answer, NodeError> {
         let Ownership { key, token, .. } = &*request.owner;
         let mut state = self.state()?;
         // The state is locked, so no release can come in between.
@@ -268,7 +267,7 @@ impl Node for MemoryNode {
         &self.name
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         let answer = self.execute(request, reply.node());
         reply.send(answer);
     }
@@ -363,8 +362,8 @@ impl Node for MemoryNode {
 
     fn diagnose(self: Arc<Self>, _: Deadline) -> BoxFuture<'static, Vec<Diagnosis>> {
         let found = match self.state() {
-            Ok(_) => Found::Embedded,
-            Err(error) => Found::Down(error.into()),
+            Ok(_) => ServerFound::Embedded,
+            Err(error) => ServerFound::Down(error.into()),
         };
         let name = Arc::clone(&self.name);
         Box::pin(ready(vec![Diagnosis { name, found }]))

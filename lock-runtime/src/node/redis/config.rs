@@ -13,7 +13,6 @@ use super::server_ids::NodeServers;
 use super::tls::Connector;
 use crate::telemetry::NodeMeter;
 
-/// See the [module](self).
 #[derive(Clone, Debug)]
 pub(crate) struct ServerConfig {
     /// The name for operators. It never contains a password.

@@ -149,13 +149,13 @@ async fn greet(
     }
     let info = answers.by_ref().take(SECTIONS.len()).collect();
     let info = join_info(info, config, &mut history.logged).map_err(explain)?;
-    let mut declares_marks = !is_redis_cluster(config, &info);
+    let mut declares_flags = !is_redis_cluster(config, &info);
     // A server that is loading its data answers with errors. It is asked again later.
     let mut stored = || {
         let answer = answers.next().unwrap_or(Ok(Value::Okay));
         answer.unwrap_or_else(|error| {
-            // These keys need the same permissions as a lock and its mark.
-            declares_marks &= error.code() != Some("NOPERM");
+            // These keys need the same permissions as a lock and its flag.
+            declares_flags &= error.code() != Some("NOPERM");
             Value::Okay
         })
     };
@@ -188,7 +188,7 @@ async fn greet(
         loads_scripts,
         native_release,
         refuses_native_release: AtomicBool::new(false),
-        declares_marks: AtomicBool::new(declares_marks),
+        declares_flags: AtomicBool::new(declares_flags),
         login: Mutex::new(login.clone()),
         logged_out: Notify::new(),
         identity: Identity::read(&info),
@@ -208,7 +208,7 @@ async fn greet(
     })
 }
 
-/// Whether this is a Cluster of Redis or Valkey, and no imitation with another `INFO`. It permits a mark that is not
+/// Whether this is a Cluster of Redis or Valkey, and no imitation with another `INFO`. It permits a flag that is not
 /// declared. With a declared one, it refuses a release while the slot moves, and the next acquire could overtake it.
 fn is_redis_cluster(config: &ServerConfig, info: &str) -> bool {
     config.cluster.is_some() && (info.is_empty() || missing_for_restarts(info).is_empty())

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mark_of_waiting_processes_is_in_the_slot_of_its_lock() {
+    fn the_flag_of_waiting_processes_is_in_the_slot_of_its_lock() {
         for (lock, expected) in [
             ("order:1", "{order:1}:lock-waits"),
             ("a{b", "{a{b}:lock-waits"),
@@ -310,7 +310,7 @@ mod tests {
                 assert_eq!(slot(&key), slot(lock), "{key}");
                 assert!(reserved(&key, "").is_some(), "{key}");
                 assert!(locks_of(&key).any(|found| found == lock), "{key}");
-                assert!(waiting(lock).is_none_or(|mark| Some(mark) == waiting(&key)));
+                assert!(waiting(lock).is_none_or(|flag| Some(flag) == waiting(&key)));
                 assert_eq!(watched(&key), watched(&keys.key(2)));
             }
         }

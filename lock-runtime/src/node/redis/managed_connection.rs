@@ -32,7 +32,6 @@ const STABLE: Duration = Duration::from_secs(1);
 
 const NOT_CONNECTED: &str = "not connected yet";
 
-/// See the [module](self).
 pub(super) struct ManagedConnection {
     pub(super) config: Arc<ServerConfig>,
     state: watch::Receiver<State>,

@@ -43,11 +43,11 @@ use tokio::time::timeout_at;
 
 use super::connect_error::ConnectError;
 use super::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeError, Pending,
-    RefusalKind, ReplyTo, Request, Scan, Survey, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeCommand, NodeError,
+    Pending, RefusalKind, ReplyTo, Scan, Survey, VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
-use admin::facts::{Diagnosis, Found};
+use admin::facts::{Diagnosis, ServerFound};
 use admin::inspect::holder;
 use admin::{diagnostics, inspect, scan};
 use cluster::{Cluster, Servers, Share, send_each};
@@ -61,10 +61,9 @@ pub(crate) use config::{Place, Sentinels, ServerConfig};
 pub(crate) use connection::{Address, Drivers};
 pub(crate) use server_ids::{NodeServers, ServerIds};
 
-/// How long a process is marked as waiting. It asks several times within this time, and each time renews the mark.
+/// How long a process is flagged as waiting. It asks several times within this time, and each time renews the flag.
 const WAITING: Duration = Duration::from_secs(1);
 
-/// See the [module](self).
 pub(crate) struct RedisNode {
     config: ServerConfig,
     servers: Servers,
@@ -134,7 +133,7 @@ fn is_majority(slots: usize) -> bool {
 /// confirm the request.
 async fn send_routed(
     servers: &Servers,
-    mut request: Arc<Request>,
+    mut request: Arc<NodeCommand>,
     node: usize,
 ) -> Result<Answer, NodeError> {
     let deadline = request.deadline;
@@ -148,7 +147,7 @@ async fn send_routed(
     let mut route = servers.route(&request.owner.key, is_first_release);
     // A renewal is repeated anyway. If it waited, it would keep renewals for other servers out of the window.
     route.waits_for_failover = !matches!(request.action, Action::Renew { .. });
-    let mut declares_mark = true;
+    let mut declares_flag = true;
     loop {
         let (server, is_asking) = route.server(deadline).await?;
         let (reply, answer) = ReplyTo::future(node);
@@ -157,15 +156,15 @@ async fn send_routed(
             reply,
             is_asking,
             is_final: false,
-            declares_mark,
+            declares_flag,
             has_text: false,
             is_pair: false,
         });
         let closed = |_| Err(NodeError::unreachable("connection closed"));
         match answer.await.unwrap_or_else(closed) {
             Err(error) if route.follow(&error, deadline).await => {
-                // The mark rarely exists, and a moving slot refuses a request with a missing key.
-                declares_mark &= error.refusal() != Some(&RefusalKind::TryAgain);
+                // The flag rarely exists, and a moving slot refuses a request with a missing key.
+                declares_flag &= error.refusal() != Some(&RefusalKind::TryAgain);
                 if let Action::Renew { ttl, until, .. } = request.action
                     && error.refusal() == Some(&RefusalKind::TryAgain)
                 {
@@ -173,7 +172,7 @@ async fn send_routed(
                     // token again.
                     let fence = None;
                     let action = Action::Renew { ttl, fence, until };
-                    request = Request::new(&request.owner, action, deadline);
+                    request = NodeCommand::new(&request.owner, action, deadline);
                 }
             }
             Ok(granted @ Answer::Granted { .. }) => {
@@ -209,7 +208,7 @@ impl Node for RedisNode {
         &self.config.name
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         let request = Arc::clone(request);
         let server = match &self.servers {
             Servers::One(server) if self.config.replicas == 0 => server.now(),
@@ -221,7 +220,7 @@ impl Node for RedisNode {
                 reply,
                 is_asking: false,
                 is_final: true,
-                declares_mark: true,
+                declares_flag: true,
                 has_text: false,
                 is_pair: false,
             }),
@@ -249,19 +248,19 @@ impl Node for RedisNode {
         deadline: Deadline,
     ) -> Pending<Watched> {
         Box::pin(async move {
-            let mark = keys::waiting(&key);
-            let mark_ms = whole_millis(WAITING);
+            let flag = keys::waiting(&key);
+            let flag_ms = whole_millis(WAITING);
             let mut route = self.servers.route(&key, false);
             loop {
                 let (server, is_asking) = route.server(deadline).await?;
                 server.guard.votes()?;
                 let watch = server.tracks.is_ok().then(|| server.watches.watch(&key));
                 let mut questions = redis::pipe();
-                if let Some(mark) = &mark {
-                    questions.cmd("SET").arg(mark).arg(&*waiter).arg("NX");
-                    questions.arg("PX").arg(mark_ms);
-                    questions.cmd("PEXPIRE").arg(mark).arg(mark_ms);
-                    questions.cmd("GET").arg(mark);
+                if let Some(flag) = &flag {
+                    questions.cmd("SET").arg(flag).arg(&*waiter).arg("NX");
+                    questions.arg("PX").arg(flag_ms);
+                    questions.cmd("PEXPIRE").arg(flag).arg(flag_ms);
+                    questions.cmd("GET").arg(flag);
                 }
                 if watch.is_some() {
                     // The next command is tracked. A refused `SET … NX GET` would not be.
@@ -278,12 +277,12 @@ impl Node for RedisNode {
                     owner => owner?,
                 };
                 let first = match answers.get(2) {
-                    Some(Ok(Value::BulkString(first))) if mark.is_some() => &**first,
+                    Some(Ok(Value::BulkString(first))) if flag.is_some() => &**first,
                     _ => waiter.as_bytes(),
                 };
-                if let Some(mark) = mark.filter(|_| waiter.as_bytes() < first) {
+                if let Some(flag) = flag.filter(|_| waiter.as_bytes() < first) {
                     let mut replace = redis::cmd("SET");
-                    replace.arg(mark).arg(&*waiter).arg("PX").arg(mark_ms);
+                    replace.arg(flag).arg(&*waiter).arg("PX").arg(flag_ms);
                     server.send(&replace).await?;
                 }
                 return Ok(Watched {
@@ -402,7 +401,7 @@ impl Node for RedisNode {
                 Err(error) => {
                     return vec![Diagnosis {
                         name: Arc::clone(&self.config.name),
-                        found: Found::Down(error),
+                        found: ServerFound::Down(error),
                     }];
                 }
             };
@@ -415,8 +414,8 @@ impl Node for RedisNode {
                 Diagnosis {
                     name: Arc::clone(&share.server.config.name),
                     found: match diagnosis.unwrap_or_else(|_| Err(late())) {
-                        Ok(facts) => Found::Facts(Box::new(facts)),
-                        Err(error) => Found::Down(error),
+                        Ok(facts) => ServerFound::Facts(Box::new(facts)),
+                        Err(error) => ServerFound::Down(error),
                     },
                 }
             }))

@@ -22,7 +22,6 @@ use crate::util::mutex::Locked;
 /// How many replicas have the writes, or why this is unknown.
 pub(super) type Confirmed = Result<u64, Arc<str>>;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct Replicas {
     needed: u64,

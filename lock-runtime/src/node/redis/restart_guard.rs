@@ -39,7 +39,6 @@ const STORED: Duration = Duration::from_secs(7 * 24 * 3600);
 /// run at different speeds.
 const ROUNDING: Duration = Duration::from_secs(1);
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(super) struct RestartGuard {
     /// `None`: the server does not tell.

@@ -17,13 +17,13 @@ use super::restart_guard::RestartGuard;
 use super::server_ids::Registration;
 use crate::node::watch::Watches;
 use crate::node::{
-    Action, Answer, Deadline, Failure, Kept, KeptRecord, KeptResult, LockOwner, Lookup, NodeError,
-    Record, Refusal, RefusalKind, Request,
+    Action, Answer, Deadline, Failure, Kept, KeptRecord, KeptResult, LockOwner, Lookup,
+    NodeCommand, NodeError, Record, Refusal, RefusalKind,
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
 
-/// See the [module](self). It exists once the handshake is over.
+/// It exists once the handshake is over.
 pub(super) struct Server {
     pub(super) config: Arc<ServerConfig>,
     pub(super) connection: Connection,
@@ -35,8 +35,8 @@ pub(super) struct Server {
     pub(super) native_release: Option<Pair>,
     /// The permission for that was taken away, or a proxy does not know the command.
     pub(super) refuses_native_release: AtomicBool,
-    /// See [`Form::declares_mark`]. It ends when the permission for a mark is missing.
-    pub(super) declares_marks: AtomicBool,
+    /// See [`Form::declares_flag`]. It ends when the permission for the flag of waiting processes is missing.
+    pub(super) declares_flags: AtomicBool,
     /// The last login that the server has accepted.
     pub(super) login: Mutex<RedisConnectionInfo>,
     /// The server refused a command, because the login has expired.
@@ -67,11 +67,11 @@ impl Server {
     fn queue(self: &Arc<Self>, mut request: QueuedRequest, pair: Option<Pair>) {
         request.is_pair = pair.is_some();
         request.has_text |= !self.loads_scripts;
-        request.declares_mark &= self.declares_marks.load(Ordering::Relaxed);
+        request.declares_flag &= self.declares_flags.load(Ordering::Relaxed);
         let form = Form {
             has_set_nx_get: self.has_set_nx_get,
             with_text: request.has_text,
-            declares_mark: request.declares_mark,
+            declares_flag: request.declares_flag,
             pair,
         };
         let pack = || command_for(&request.request, form);
@@ -87,7 +87,7 @@ impl Server {
 
     /// Changes the form of a refused request. Returns false if no other form can help.
     fn adapt(&self, request: &mut QueuedRequest, refusal: &RefusalKind) -> bool {
-        let has_mark = request.declares_mark
+        let has_flag = request.declares_flag
             && matches!(
                 request.request.action,
                 Action::Release { was_held: true, .. }
@@ -95,13 +95,13 @@ impl Server {
         match refusal {
             // The server was flushed since the scripts were loaded.
             RefusalKind::NoScript if !request.has_text => request.has_text = true,
-            RefusalKind::KeyNotPermitted if has_mark => {
-                self.declares_marks.store(false, Ordering::Relaxed);
+            RefusalKind::KeyNotPermitted if has_flag => {
+                self.declares_flags.store(false, Ordering::Relaxed);
             }
             // In a Cluster, the lock may be on another server. So the request needs a new route.
             RefusalKind::TryAgain if self.config.cluster.is_some() => return false,
-            RefusalKind::TryAgain | RefusalKind::CrossSlot if has_mark => {
-                request.declares_mark = false;
+            RefusalKind::TryAgain | RefusalKind::CrossSlot if has_flag => {
+                request.declares_flag = false;
             }
             _ => return false,
         }
@@ -113,7 +113,7 @@ impl Server {
     }
 
     /// Whether a request may be sent now. A release always may, because the lock was requested before it.
-    fn accepts(&self, request: &Request) -> Result<(), NodeError> {
+    fn accepts(&self, request: &NodeCommand) -> Result<(), NodeError> {
         let (needs_vote, needs_answer) = match request.action {
             Action::Acquire { .. } | Action::Look => (true, true),
             Action::Renew { .. } | Action::RaiseFence(_) | Action::Mark { .. } => (false, true),
@@ -146,7 +146,7 @@ impl Server {
         request.reply.send(answer);
     }
 
-    fn read_answer(&self, request: &Request, answer: Value) -> Result<Answer, NodeError> {
+    fn read_answer(&self, request: &NodeCommand, answer: Value) -> Result<Answer, NodeError> {
         let answer = match answer {
             Value::Nil | Value::Int(_) => answer,
             other => other
@@ -280,7 +280,11 @@ impl Server {
 }
 
 /// The answer of `acquire_job.lua` and `acquire_result.lua`.
-fn read_lookup(request: &Request, lookup: Lookup, answer: &[Value]) -> Result<Answer, NodeError> {
+fn read_lookup(
+    request: &NodeCommand,
+    lookup: Lookup,
+    answer: &[Value],
+) -> Result<Answer, NodeError> {
     let kept = |text: &[u8], left: i64| {
         let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
         Ok::<_, NodeError>(match lookup {
@@ -361,7 +365,7 @@ fn lost(error: &RedisError) -> NodeError {
 }
 
 /// Counts the answer of a node.
-pub(super) fn record<T>(meter: &NodeMeter, request: &Request, answer: &Result<T, NodeError>) {
+pub(super) fn record<T>(meter: &NodeMeter, request: &NodeCommand, answer: &Result<T, NodeError>) {
     match answer {
         Ok(_) => meter.answered(request.deadline.start()),
         // The node has not failed.

@@ -15,7 +15,7 @@ use super::record::{TOKEN_LIMIT, number};
 pub(crate) struct Content {
     pub(crate) kind: Kind,
     /// The hash of the request.
-    pub(crate) request: Option<Box<[u8]>>,
+    pub(crate) request_hash: Option<Box<[u8]>>,
     pub(crate) payload: Box<[u8]>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) enum Recall {
         room: Option<usize>,
     },
     /// It grants the lock even if it has a result, or if its memory is full.
-    Over,
+    IgnoreResult,
     /// The same, even if the result is unreadable.
     Clear,
 }
@@ -103,11 +103,16 @@ impl KeptResult {
     pub(crate) fn text(&self) -> Vec<u8> {
         let Content {
             kind,
-            request,
+            request_hash,
             payload,
         } = &*self.content;
         let head = format!("1 {:020} {}", self.token, char::from(*kind as u8));
-        [head.as_bytes(), request.as_deref().unwrap_or(b"-"), payload].join(&b' ')
+        [
+            head.as_bytes(),
+            request_hash.as_deref().unwrap_or(b"-"),
+            payload,
+        ]
+        .join(&b' ')
     }
 
     /// It accepts the same texts as `scripts/shared/result.lua`.
@@ -121,12 +126,12 @@ impl KeptResult {
         let kind = [Kind::Value, Kind::NoValue, Kind::Cleared]
             .into_iter()
             .find(|kind| letter == [*kind as u8])?;
-        let request = Some(words.next()?)
+        let request_hash = Some(words.next()?)
             .filter(|hash| *hash != b"-")
             .map(Box::from);
         let content = Arc::new(Content {
             kind,
-            request,
+            request_hash,
             payload: words.next()?.into(),
         });
         (token < TOKEN_LIMIT).then_some(Self {

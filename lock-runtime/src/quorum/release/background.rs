@@ -23,7 +23,7 @@ const MOST: u16 = 4096;
 
 type Place = Mutex<Weak<Inbox<Started>>>;
 
-/// See the [module](self). The table exists from the first such release on.
+/// The table exists from the first such release on.
 #[derive(Debug, Default)]
 pub(crate) struct Background(OnceLock<Box<[Place]>>);
 

@@ -14,18 +14,17 @@ use tokio::task::coop::consume_budget;
 
 use super::Started;
 use crate::key::LockKey;
-use crate::node::{NodeError, ReplyTo, Request};
+use crate::node::{NodeCommand, NodeError, ReplyTo};
 use crate::quorum::capacity::MOST_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, wait_until};
 use crate::util::mutex::Locked;
 
-type Release = Arc<Inbox<Started>>;
+type QueuedRelease = Arc<Inbox<Started>>;
 
 /// The hash of the key, and a number that makes it unique.
 type Position = (u64, u64);
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(in crate::quorum) struct Backlogs {
     nodes: Vec<Backlog>,
@@ -46,7 +45,7 @@ struct Backlog {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    releases: BTreeMap<Position, Release>,
+    releases: BTreeMap<Position, QueuedRelease>,
     weight: usize,
     number: u64,
 }
@@ -58,7 +57,7 @@ impl Backlogs {
     }
 
     /// Sends the release to a node, now or when the window has room.
-    pub(super) fn send(&self, node: usize, release: &Release, request: &Arc<Request>) {
+    pub(super) fn send(&self, node: usize, release: &QueuedRelease, request: &Arc<NodeCommand>) {
         let Started {
             releasing, weight, ..
         } = &release.collector;
@@ -113,7 +112,7 @@ impl Backlogs {
 
 impl Backlog {
     /// The release is in the window until the reply has its answer.
-    fn enter(&self, node: usize, release: &Release) -> ReplyTo {
+    fn enter(&self, node: usize, release: &QueuedRelease) -> ReplyTo {
         self.sent.fetch_add(release.collector.weight, SeqCst);
         release.reply_to(node)
     }

@@ -22,7 +22,7 @@ use super::rules::votes::majority;
 use crate::error::{NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::Kept;
-use crate::node::{Action, Answer, NodeError, Ownership, Request};
+use crate::node::{Action, Answer, NodeCommand, NodeError, Ownership};
 use crate::telemetry::CallMetrics;
 
 pub(super) use backlog::Backlogs;
@@ -211,7 +211,7 @@ impl Quorum {
 }
 
 impl Releasing {
-    fn request(&self, is_retry: bool) -> Arc<Request> {
+    fn request(&self, is_retry: bool) -> Arc<NodeCommand> {
         let now = self.quorum.runtime.now();
         let keep = self
             .keep_until
@@ -222,7 +222,7 @@ impl Releasing {
             is_retry,
             record: self.success.as_ref().and_then(|success| success.kept(now)),
         };
-        Request::new(&self.owner, action, self.quorum.deadline())
+        NodeCommand::new(&self.owner, action, self.quorum.deadline())
     }
 
     fn votes(&self, replies: &[Reply]) -> Vec<NodeVote> {

@@ -16,7 +16,7 @@ const LONGEST: Duration = Duration::from_secs(300);
 /// How many locks are remembered.
 const MOST: u16 = 4096;
 
-/// See the [module](self). The table is created with its manager, because the first report can come at any later time.
+/// The table is created with its manager, because the first report can come at any later time.
 pub(crate) struct OtherProcesses(Box<[Entry]>);
 
 impl Default for OtherProcesses {

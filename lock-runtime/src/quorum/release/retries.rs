@@ -30,7 +30,6 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_m
 /// For how many TTLs a record is sent to a node that does not answer.
 const RECORD_TTLS: u32 = 4;
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(in crate::quorum) struct Retries {
     nodes: Vec<Mutex<Queue>>,

@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::Found;
 use crate::error::{LockError, Vote};
 use crate::key::LockKey;
-use crate::node::{Action, Answer, Ownership, Request};
+use crate::node::{Action, Answer, NodeCommand, Ownership};
 use crate::quorum::replies::{Count, Inbox, Reply, count};
 use crate::quorum::rules::votes::majority;
 use crate::quorum::{Grant, Quorum};
@@ -60,7 +60,7 @@ impl Marks {
         life: Duration,
         check_lease: impl FnOnce() -> Result<(), LockError>,
     ) -> Result<(), LockError> {
-        let mut unconfirmed = Unconfirmed(Some(self.clone()), life);
+        let mut unconfirmed = PendingMark(Some(self.clone()), life);
         self.quorum.withdrawals.send_now(&self.quorum, &self.key);
         let (token, cleared) = (self.token, self.cleared);
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
@@ -98,7 +98,7 @@ impl Marks {
     }
 
     fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action) {
-        let request = Request::new(&self.owner, action, self.quorum.deadline());
+        let request = NodeCommand::new(&self.owner, action, self.quorum.deadline());
         inbox.send(&self.quorum.nodes, &request, |_, _| true);
     }
 
@@ -134,9 +134,9 @@ fn doubt(replies: &[Reply]) -> Option<Duration> {
 }
 
 /// Takes the mark back when it is dropped. The time is the life of the mark.
-struct Unconfirmed(Option<Marks>, Duration);
+struct PendingMark(Option<Marks>, Duration);
 
-impl Drop for Unconfirmed {
+impl Drop for PendingMark {
     fn drop(&mut self) {
         if let Some(marks) = self.0.take() {
             marks.take_back(self.1);

@@ -29,6 +29,6 @@ pub(crate) enum Found {
     },
 }
 
-fn records(replies: &[Reply]) -> impl Iterator<Item = &Kept> + Clone {
+pub(super) fn records(replies: &[Reply]) -> impl Iterator<Item = &Kept> + Clone {
     replies.iter().flatten().flatten().filter_map(Answer::kept)
 }

@@ -17,17 +17,14 @@ use super::{Found, records};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{
-    Action, Answer, Counts, EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order,
-    Ownership, Record, Request, latest,
+    Answer, Counts, EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order, Record, latest,
 };
-use crate::quorum::replies::{Count, Inbox, Reply};
-use crate::quorum::round::Round;
-use crate::quorum::rules::done::{Known, is_done, is_outdated, last_cleared};
+use crate::quorum::replies::Reply;
+use crate::quorum::rules::done::{Known, is_done};
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
 use crate::util::wall_clock::span;
 
-/// See the [module](self).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
     Every(Duration),
@@ -211,7 +208,7 @@ pub(in crate::quorum) fn found(replies: &[Reply]) -> Found {
 }
 
 /// What the nodes know of the job.
-fn known(replies: &[Reply]) -> impl Iterator<Item = Known> + Clone {
+pub(in crate::quorum) fn known(replies: &[Reply]) -> impl Iterator<Item = Known> + Clone {
     replies.iter().map(|reply| match reply {
         None => Known::Pending,
         Some(Ok(Answer::Granted { record, .. })) => Known::Granted {
@@ -279,7 +276,7 @@ impl Grant {
 impl Record {
     /// What a clearing with this fencing token leaves. It outlives the records that it replaces, which a node that is away
     /// may still have. `replaced`: how long they live.
-    fn empty(token: u64, replaced: Duration) -> Self {
+    pub(in crate::quorum) fn empty(token: u64, replaced: Duration) -> Self {
         let life = TICK_LIFE.saturating_add(replaced);
         Self {
             order: Order::of_clearing(token),
@@ -314,45 +311,5 @@ impl Quorum {
                 "too few lock nodes have confirmed that the last run is cleared; try again";
             LockError::no_quorum(key, reason, unconfirmed.votes)
         })
-    }
-}
-
-impl Round {
-    /// Clears records that were cleared while their node was away, and asks these nodes again. Returns whether there
-    /// were any.
-    pub(crate) async fn clear_outdated(&self) -> bool {
-        if !matches!(self.wanted.lookup, Some(Lookup::Job(_))) {
-            return false;
-        }
-        let (last, outdated) = self.read(|replies| {
-            let last = last_cleared(known(replies));
-            let outdated = known(replies).map(|node| is_outdated(node, last));
-            (last, outdated.collect::<Vec<_>>())
-        });
-        if !outdated.contains(&true) {
-            return false;
-        }
-        let quorum = &self.grant.quorum;
-        // This token owns no lock, so no lock is released.
-        let Ok(token) = quorum.tokens.fresh(None) else {
-            return false;
-        };
-        let owner = Ownership::new(Arc::clone(&self.grant.owner.key), token);
-        let action = Action::Release {
-            keep: None,
-            was_held: false,
-            is_retry: true,
-            record: Some(Kept::Run(KeptRecord::new(Record::empty(
-                last,
-                Duration::ZERO,
-            )))),
-        };
-        let request = Request::new(&owner, action, quorum.deadline());
-        let needs_all: Count = |_| false;
-        let inbox = Inbox::new(quorum.nodes.len(), needs_all);
-        inbox.send(&quorum.nodes, &request, |node, _| outdated[node]);
-        inbox.all().await;
-        self.ask(|node| outdated[node]);
-        true
     }
 }

@@ -20,17 +20,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::{Found, records};
+use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{
-    Answer, Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit, TOKEN_LIMIT,
-};
-use crate::quorum::fencing::ROUNDS;
-use crate::quorum::replies::{Reply, count, stored_tokens};
-use crate::quorum::round::Round;
-use crate::quorum::rules::fence::{Settled, settle};
-use crate::quorum::rules::votes::{Decision, majority};
+use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
 use crate::quorum::{Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed, Wanted};
 use crate::util::time::Backoff;
 
@@ -102,113 +95,6 @@ impl Quorum {
     }
 }
 
-/// The result that a majority has under one token.
-pub(in crate::quorum) fn chosen(recall: Recall, replies: &[Reply]) -> Option<KeptResult> {
-    let results = records(replies).filter_map(Kept::result);
-    let is_chosen = |result: &&KeptResult| {
-        let same = results.clone().filter(|other| other.token == result.token);
-        same.count() >= majority(replies.len())
-    };
-    let chosen = KeptResult::latest(results.clone().filter(is_chosen))?;
-    (!chosen.was_cleared() && recall != Recall::Clear).then(|| KeptResult {
-        is_chosen: true,
-        ..chosen.clone()
-    })
-}
-
-impl Round {
-    /// The nodes have neither granted the lock, nor do they agree on a result. The caller needs their locks to settle it.
-    pub(in crate::quorum) async fn ask_to_settle(&self, decision: Decision) -> Decision {
-        if decision == Decision::NoQuorum
-            && self.read(|replies| replies.contains(&Some(Ok(Answer::Full))))
-        {
-            // A missing answer may have a result. Then the full nodes grant the lock to settle it.
-            self.replies.all().await;
-        }
-        if !self.read(may_settle) {
-            return decision;
-        }
-        self.request(Some(Lookup::Result(Recall::Over)), |_, reply| {
-            matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full)))
-        });
-        self.count().await
-    }
-
-    /// Makes sure that a majority has stored the fencing token, and finds the last result.
-    ///
-    /// A node has to do both in one step, because the result of an earlier holder could arrive in between. So a larger token
-    /// is proposed with a new request for the lock.
-    pub(in crate::quorum) async fn prepare(&mut self, recall: Recall) -> Result<(), NotAcquired> {
-        let quorum = Arc::clone(&self.grant.quorum);
-        let again = if recall == Recall::Clear {
-            recall
-        } else {
-            Recall::Over
-        };
-        let mut found: Option<KeptResult> = None;
-        for _ in 0..ROUNDS {
-            let stored = self.read(|replies| {
-                found = last_result(found.as_ref(), replies, recall);
-                stored_tokens(replies)
-            });
-            self.grant.found = found
-                .clone()
-                .map_or(Found::Nothing, |found| Found::Result(Box::new(found)));
-            // A caller without a token stores no result.
-            let Some(proposal) = self.grant.fence else {
-                return Ok(());
-            };
-            let smallest = found.as_ref().map_or(0, |result| result.token + 1);
-            let token = match settle(proposal, &stored, quorum.majority()) {
-                Settled::Accepted if smallest <= proposal.token() => return Ok(()),
-                Settled::Accepted => smallest,
-                Settled::Raise(token) => token.max(smallest),
-            };
-            if token >= TOKEN_LIMIT {
-                break;
-            }
-            self.grant.fence = Some(proposal.moved_to(token));
-            quorum.fences.learn(proposal.moved_to(token));
-            self.begin_again(Lookup::Result(again));
-            let decision = self.count().await;
-            if decision != Decision::Granted {
-                return Err(self.not_acquired(decision));
-            }
-        }
-        Err(self.grant.unfenced().into())
-    }
-}
-
-/// Whether some nodes have a result, and a majority would grant the lock to a caller that settles it.
-fn may_settle(replies: &[Reply]) -> bool {
-    let has_result = count(replies, |answer| {
-        matches!(answer, Ok(Answer::Done(Kept::Result(_))))
-    }) > 0;
-    let would_grant = |answer: &_| {
-        matches!(
-            answer,
-            Ok(Answer::Done(_) | Answer::Granted { .. } | Answer::Full)
-        )
-    };
-    has_result && count(replies, would_grant) >= majority(replies.len())
-}
-
-/// The result with the largest token, of these answers and an earlier round. It may be a clearing.
-///
-/// For [`Recall::Clear`], it has the longest life of all results, because the clearing has to outlive each of them.
-fn last_result(
-    earlier: Option<&KeptResult>,
-    replies: &[Reply],
-    recall: Recall,
-) -> Option<KeptResult> {
-    let results = records(replies).filter_map(Kept::result).chain(earlier);
-    let mut last = KeptResult::latest(results.clone())?.clone();
-    if recall == Recall::Clear {
-        last.left = results.map(|result| result.left).max()?;
-    }
-    Some(last)
-}
-
 impl Grant {
     fn has_result(&self) -> bool {
         matches!(&self.found, Found::Result(found) if !found.was_cleared())
@@ -233,7 +119,7 @@ impl Grant {
     }
 
     /// Releases the lock, and leaves this under its token.
-    fn write(mut self, content: Arc<Content>, left: Duration) -> Written {
+    fn write(mut self, content: Arc<Content>, left: Duration) -> SentResult {
         let result = KeptResult {
             token: self.token().unwrap_or(0),
             content,
@@ -242,7 +128,7 @@ impl Grant {
             keeps_lock: self.keeps_lock,
         };
         self.leave(Kept::Result(result.clone()));
-        Written {
+        SentResult {
             result,
             release: self.release(),
         }
@@ -259,7 +145,7 @@ impl Grant {
             quorum,
             wanted: Wanted {
                 tokens: 1,
-                lookup: Some(Lookup::Result(Recall::Over)),
+                lookup: Some(Lookup::Result(Recall::IgnoreResult)),
                 origin: Origin::Running,
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
                 ..Wanted::new(&self.key, self.ttl)
@@ -271,12 +157,12 @@ impl Grant {
 }
 
 /// A result that was sent to all nodes.
-struct Written {
+struct SentResult {
     result: KeptResult,
     release: Release,
 }
 
-impl Written {
+impl SentResult {
     async fn confirmed(&self) -> Result<KeptResult, LockError> {
         let key = self.release.key();
         match self.release.confirmed().await {
@@ -298,7 +184,7 @@ impl Written {
 pub(crate) struct Storing {
     quorum: Arc<Quorum>,
     wanted: Wanted,
-    first: Written,
+    first: SentResult,
     _reservation: Found,
 }
 
@@ -386,7 +272,7 @@ impl Quorum {
         };
         let content = Content {
             kind: Kind::Cleared,
-            request: None,
+            request_hash: None,
             payload: Box::default(),
         };
         let marks = grant.marks();

@@ -26,7 +26,7 @@ const SECOND: Duration = Duration::from_secs(1);
 struct SlowNode {
     name: Arc<str>,
     speed: AtomicUsize,
-    queue: mpsc::UnboundedSender<(Arc<Request>, ReplyTo)>,
+    queue: mpsc::UnboundedSender<(Arc<NodeCommand>, ReplyTo)>,
     locks: Mutex<HashMap<Arc<str>, LockOwner>>,
     timeouts: AtomicUsize,
 }
@@ -54,7 +54,7 @@ impl SlowNode {
         node
     }
 
-    fn execute(&self, request: &Request, reply: ReplyTo) {
+    fn execute(&self, request: &NodeCommand, reply: ReplyTo) {
         let (key, token) = (&request.owner.key, &request.owner.token);
         let mut locks = self.locks.lock().unwrap();
         let owner = locks
@@ -90,7 +90,7 @@ impl Node for SlowNode {
         &self.name
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         if let Err(error) = request.may_leave(reply.node()) {
             return reply.send(Err(error));
         }

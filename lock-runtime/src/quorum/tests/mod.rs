@@ -9,8 +9,8 @@ use super::rules::votes::Decision;
 use super::{Fences, Quorum, Strategy, Wanted};
 use crate::key::LockKey;
 use crate::node::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, Pending,
-    ReplyTo, Request, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeCommand,
+    Pending, ReplyTo, VotingState, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
 
@@ -91,7 +91,7 @@ impl Node for ManualNode {
         &self.name
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         match &request.action {
             Action::Acquire { .. } => {
                 request.may_leave(reply.node()).expect("wanted");

@@ -10,8 +10,8 @@ use super::super::{Fences, Quorum, Strategy, longest_attempt};
 use super::wanted;
 use crate::key::LockKey;
 use crate::node::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, Ownership,
-    Pending, ReplyTo, Request, Tokens, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
+    Ownership, Pending, ReplyTo, Tokens, VotingState, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
 use crate::util::time::between;
@@ -44,7 +44,7 @@ impl Node for SlowNode {
         self.node.name()
     }
 
-    fn send(&self, request: &Arc<Request>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         if let Err(error) = request.may_leave(reply.node()) {
             return reply.send(Err(error));
         }
@@ -57,7 +57,7 @@ impl Node for SlowNode {
         };
         // The decision may be made before the request arrives.
         let owner = Ownership::new(Arc::clone(&request.owner.key), request.owner.token.clone());
-        let request = Request::new(&owner, request.action.clone(), request.deadline);
+        let request = NodeCommand::new(&owner, request.action.clone(), request.deadline);
         let (node, is_silent) = (Arc::clone(&self.node), self.is_silent);
         tokio::spawn(async move {
             if is_silent {
@@ -100,7 +100,7 @@ async fn crash(key: &str, node: &Arc<MemoryNode>) {
     let owner = Ownership::new(key.into(), token);
     let (reply, voted) = ReplyTo::future(0);
     node.send(
-        &Request::new(&owner, action, Deadline::within(NODE_TIMEOUT)),
+        &NodeCommand::new(&owner, action, Deadline::within(NODE_TIMEOUT)),
         reply,
     );
     assert_eq!(voted.await, Ok(Ok(Answer::granted(0))));

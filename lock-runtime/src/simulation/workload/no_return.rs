@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Worker;
-use super::payments::{count, record};
+use super::history::{count, record};
 use crate::LockError;
 use crate::lease::Lease;
 use crate::simulation::coverage::Situation;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Worker;
+use super::history::{count, record};
 use super::no_return::Point;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
@@ -187,20 +188,4 @@ impl Worker {
     fn count(&self, situation: Situation, has_happened: bool) {
         count(&self.shared, situation, has_happened);
     }
-}
-
-pub(super) fn count(shared: &Shared, situation: Situation, has_happened: bool) {
-    let coverage = &mut shared.network().recorder.coverage;
-    coverage.add(situation, has_happened.into());
-}
-
-pub(super) fn record<T>(shared: &Shared, key: &str, change: impl FnOnce(&mut History) -> T) -> T {
-    change(
-        shared
-            .network()
-            .recorder
-            .results
-            .entry(key.into())
-            .or_default(),
-    )
 }

@@ -73,11 +73,11 @@ struct Series {
     releases_failed: Arc<Key>,
     waiters: Arc<Key>,
     handovers: Arc<Key>,
-    job: Job,
+    job: JobSeries,
 }
 
 /// The metrics of a job. All times are in milliseconds since 1970.
-struct Job {
+struct JobSeries {
     period: Arc<Key>,
     last_success: Arc<Key>,
     first_call: OnceLock<u64>,
@@ -112,7 +112,7 @@ impl CallMetrics {
             releases_failed: key(RELEASES_FAILED),
             waiters: key(WAITERS),
             handovers: key(HANDOVERS),
-            job: Job {
+            job: JobSeries {
                 period: key(PERIOD),
                 last_success: key(LAST_SUCCESS),
                 first_call: OnceLock::new(),

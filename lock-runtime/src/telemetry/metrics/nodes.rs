@@ -71,7 +71,7 @@ pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
     node: &Arc<str>,
     look: L,
 ) -> Option<impl Future<Output = ()> + use<L>> {
-    let watched = Watched {
+    let watched = WatchedNode {
         up: Arc::new(Key::from_parts(UP, vec![label(node)])),
         votes: Arc::new(Key::from_parts(VOTES, vec![label(node)])),
         failures: failures(node),
@@ -91,13 +91,13 @@ pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
     })
 }
 
-struct Watched {
+struct WatchedNode {
     up: Arc<Key>,
     votes: Arc<Key>,
     failures: ByLabel,
 }
 
-impl Watched {
+impl WatchedNode {
     fn stands(&self, state: NodeState) {
         for (key, is) in [(&self.up, state.up), (&self.votes, state.votes)] {
             let key = Arc::clone(key);
@@ -112,7 +112,7 @@ impl Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for WatchedNode {
     fn drop(&mut self) {
         self.stands(NodeState::default());
     }

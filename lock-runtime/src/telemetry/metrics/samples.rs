@@ -12,7 +12,6 @@ use crate::util::mutex::Locked;
 /// How many values share a report. Further ones get their own, so they count for the limit of reports.
 const MOST: usize = 1 << 13;
 
-/// See the [module](self).
 pub(super) struct Samples {
     key: Arc<Key>,
     /// A report is queued while there are any.

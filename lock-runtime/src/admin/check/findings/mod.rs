@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::finding::{Finding, FindingKind as Kind, Severity};
 use crate::node::VotingState;
-use crate::node::redis::admin::facts::{Diagnosis, Facts, Found, Missing};
+use crate::node::redis::admin::facts::{Diagnosis, Facts, Missing, ServerFound};
 
 /// Everything that a check knows.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ impl Deployment {
     /// Jobs with `every` or `tick` use the nodes.
     fn has_jobs(&self) -> bool {
         let mut servers = self.nodes.iter().flat_map(|node| &node.servers);
-        servers.any(|server| matches!(&server.found, Found::Facts(facts) if facts.has_jobs))
+        servers.any(|server| matches!(&server.found, ServerFound::Facts(facts) if facts.has_jobs))
     }
 
     /// How many nodes would grant a free lock.
@@ -75,9 +75,9 @@ impl DiagnosedNode {
 
     fn all_servers(&self, if_embedded: bool, matches: impl Fn(&Facts) -> bool) -> bool {
         let matches = |server: &Diagnosis| match &server.found {
-            Found::Embedded => if_embedded,
-            Found::Facts(facts) => matches(facts),
-            Found::Down(_) => false,
+            ServerFound::Embedded => if_embedded,
+            ServerFound::Facts(facts) => matches(facts),
+            ServerFound::Down(_) => false,
         };
         !self.servers.is_empty() && self.servers.iter().all(matches)
     }
@@ -114,15 +114,15 @@ pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
                 _ => &server.name,
             };
             match &server.found {
-                Found::Embedded => findings.add(
+                ServerFound::Embedded => findings.add(
                     Some(name),
                     (Severity::Warning, Kind::Embedded),
                     "it is an embedded node in this process",
                     "other processes do not see its locks",
                     "use Redis servers if several processes share the locks",
                 ),
-                Found::Down(error) => findings.down(name, error),
-                Found::Facts(facts) => findings.server(deployment, name, facts),
+                ServerFound::Down(error) => findings.down(name, error),
+                ServerFound::Facts(facts) => findings.server(deployment, name, facts),
             }
         }
     }

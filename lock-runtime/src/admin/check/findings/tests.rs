@@ -35,7 +35,7 @@ fn good() -> Facts {
 }
 
 /// These nodes with the default settings.
-fn deployment(found: impl IntoIterator<Item = Found>) -> Deployment {
+fn deployment(found: impl IntoIterator<Item = ServerFound>) -> Deployment {
     let node = |(number, found)| {
         let node: Arc<str> = format!("node-{number}:6379").into();
         let name = Arc::clone(&node);
@@ -52,22 +52,22 @@ fn deployment(found: impl IntoIterator<Item = Found>) -> Deployment {
 }
 
 /// The first node, and good ones behind it.
-fn first_of(count: usize, first: Found) -> Deployment {
+fn first_of(count: usize, first: ServerFound) -> Deployment {
     let others = std::iter::repeat_with(|| changed(|_| {}));
     deployment(std::iter::once(first).chain(others).take(count))
 }
 
-fn changed(change: impl FnOnce(&mut Facts)) -> Found {
+fn changed(change: impl FnOnce(&mut Facts)) -> ServerFound {
     let mut facts = good();
     change(&mut facts);
-    Found::Facts(Box::new(facts))
+    ServerFound::Facts(Box::new(facts))
 }
 
-fn changed_info(change: impl FnOnce(&mut Info)) -> Found {
+fn changed_info(change: impl FnOnce(&mut Info)) -> ServerFound {
     changed(|facts| change(facts.info.as_mut().expect("it is good")))
 }
 
-fn restarted(new: Option<&str>) -> Found {
+fn restarted(new: Option<&str>) -> ServerFound {
     changed(|facts| {
         facts.voting = VotingState::Abstains {
             remaining: Duration::from_millis(40_100),
@@ -76,7 +76,7 @@ fn restarted(new: Option<&str>) -> Found {
     })
 }
 
-fn missing(rules: &[&str]) -> Found {
+fn missing(rules: &[&str]) -> ServerFound {
     let rules = rules.iter().map(|rule| Missing::Permission((*rule).into()));
     let rules = rules.collect();
     changed(|facts| facts.missing = rules)
@@ -213,7 +213,7 @@ fn each_fault_of_a_server_is_found() {
             [Warning, Warning],
         ),
         (
-            Found::Embedded,
+            ServerFound::Embedded,
             (Kind::Embedded, "in this process"),
             [Warning, Warning],
         ),
@@ -254,7 +254,7 @@ fn a_node_without_a_vote_is_a_problem_if_too_few_others_vote() {
     let full = changed(|facts| facts.refuses_writes = Some("OOM".into()));
     for (first, kind, summary) in [
         (
-            Found::Down("connection refused".into()),
+            ServerFound::Down("connection refused".into()),
             Kind::Down(DownCause::Other),
             "connection refused",
         ),
@@ -285,11 +285,11 @@ fn a_node_without_a_vote_is_a_problem_if_too_few_others_vote() {
 fn a_new_deployment_is_no_outage() {
     let new = || restarted(Some("incarnation"));
     let full = || {
-        let Found::Facts(mut full) = new() else {
+        let ServerFound::Facts(mut full) = new() else {
             panic!("it is new")
         };
         full.refuses_writes = Some("OOM".into());
-        Found::Facts(full)
+        ServerFound::Facts(full)
     };
     let is_new = (Note, Kind::NewDeployment);
     assert_eq!(kinds(&deployment([new(), new(), new()])), [is_new]);
@@ -313,7 +313,7 @@ fn a_wrong_server_is_always_a_problem() {
         DownCause::IsSentinel,
         DownCause::NotInCluster,
     ] {
-        let found = only(&first_of(3, Found::Down(cause.because("why"))));
+        let found = only(&first_of(3, ServerFound::Down(cause.because("why"))));
         assert_eq!((found.severity, found.kind), (Problem, Kind::Down(cause)));
         assert_eq!(found.summary, "it cannot be used: why");
     }
@@ -410,7 +410,7 @@ fn keys_that_are_not_permitted_may_have_the_wrong_prefix() {
 
 #[test]
 fn the_table_shows_why_a_node_has_no_vote() {
-    let down = |cause: DownCause| Found::Down(cause.because("why"));
+    let down = |cause: DownCause| ServerFound::Down(cause.because("why"));
     let command = changed(|facts| facts.missing = vec![Missing::Command("set".into())]);
     for (found, state, word) in [
         (

@@ -76,7 +76,7 @@ fn result() -> impl Strategy<Value = KeptResult> {
     let content = (kind, option::of("[0-9a-f]{64}"), vec(any::<u8>(), 0..4)).prop_map(
         |(kind, request, payload)| Content {
             kind,
-            request: request.map(|hash| hash.into_bytes().into()),
+            request_hash: request.map(|hash| hash.into_bytes().into()),
             payload: payload.into(),
         },
     );
@@ -92,7 +92,11 @@ fn result() -> impl Strategy<Value = KeptResult> {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    let recall = select(&[Recall::First { room: Some(1) }, Recall::Over, Recall::Clear]);
+    let recall = select(&[
+        Recall::First { room: Some(1) },
+        Recall::IgnoreResult,
+        Recall::Clear,
+    ]);
     let until = Instant::now() + HOUR;
     let acquire = |ttl, fence, lookup| Action::Acquire { ttl, fence, lookup };
     let renew = move |(ttl, fence)| Action::Renew { ttl, fence, until };
@@ -138,7 +142,7 @@ async fn step(
     let deadline = Deadline::within(HOUR);
     let mut answer = None;
     if let Some(action) = action {
-        answer = Some(ask(&*node, &Request::new(owner, action, deadline)).await);
+        answer = Some(ask(&*node, &NodeCommand::new(owner, action, deadline)).await);
     } else {
         let request = ForceReleaseRequest {
             key: KEY.into(),

@@ -10,11 +10,11 @@ use crate::node::connect_error::ConnectError;
 #[derive(Clone, Debug)]
 pub(crate) struct Diagnosis {
     pub(crate) name: Arc<str>,
-    pub(crate) found: Found,
+    pub(crate) found: ServerFound,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Found {
+pub(crate) enum ServerFound {
     /// The node is embedded in this process.
     Embedded,
     Facts(Box<Facts>),

@@ -40,7 +40,6 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 const NOT_CONNECTED: &str = "not connected yet";
 
-/// See the [module](self).
 pub(super) struct Cluster {
     /// The settings that all servers share.
     config: ServerConfig,

@@ -78,7 +78,6 @@ impl Servers {
     }
 }
 
-/// See the [module](self).
 pub(in crate::node::redis) struct Route<'a> {
     servers: &'a Servers,
     slot: u16,

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::keys;
-use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, Recall, Request};
+use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, NodeCommand, Recall};
 use encoder::Packed;
 pub(super) use survey::survey;
 
@@ -74,9 +74,9 @@ pub(super) struct Form {
     pub(super) has_set_nx_get: bool,
     /// The server does not know the hashes of the scripts.
     pub(super) with_text: bool,
-    /// A release lists the mark of waiting processes among its keys, as some servers require. Then a server can refuse
-    /// the whole release because of the mark. Otherwise the script only tries to delete the mark.
-    pub(super) declares_mark: bool,
+    /// A release lists the flag of waiting processes among its keys, as some servers require. Then a server can refuse
+    /// the whole release because of the flag. Otherwise the script only tries to delete the flag.
+    pub(super) declares_flag: bool,
     /// The request is two commands.
     pub(super) pair: Option<Pair>,
 }
@@ -86,7 +86,7 @@ impl Form {
     pub(super) fn number(self) -> u8 {
         u8::from(self.has_set_nx_get)
             | u8::from(self.with_text) << 1
-            | u8::from(self.declares_mark) << 2
+            | u8::from(self.declares_flag) << 2
             | self.pair.map_or(0, |pair| pair as u8 + 1) << 3
     }
 }
@@ -96,13 +96,13 @@ impl Form {
 pub(super) enum Pair {
     /// An acquire, and `PTTL` of its lock.
     Remaining,
-    /// A release with `DELEX` (Redis 8.4 and later), and `DEL` of the mark of waiting processes.
+    /// A release with `DELEX` (Redis 8.4 and later), and `DEL` of the flag of waiting processes.
     Delex,
     /// The same with `DELIFEQ` (Valkey 9.0 and later).
     Delifeq,
 }
 
-pub(super) fn command_for(request: &Request, form: Form) -> Packed {
+pub(super) fn command_for(request: &NodeCommand, form: Form) -> Packed {
     let (key, token) = (&*request.owner.key, &request.owner.token);
     let (name, condition) = match form.pair {
         None => return single(request, form),
@@ -120,7 +120,7 @@ pub(super) fn command_for(request: &Request, form: Form) -> Packed {
     commands
 }
 
-fn single(request: &Request, form: Form) -> Packed {
+fn single(request: &NodeCommand, form: Form) -> Packed {
     let with_text = form.with_text;
     let (key, token) = (&*request.owner.key, &request.owner.token);
     let call = |script: &Script, ttl: Option<Duration>, fence: Option<&Fence>| {
@@ -199,7 +199,7 @@ fn single(request: &Request, form: Form) -> Packed {
 }
 
 fn acquire_unless_done(
-    request: &Request,
+    request: &NodeCommand,
     ttl: Duration,
     fence: Option<&Fence>,
     lookup: Lookup,
@@ -234,7 +234,7 @@ fn acquire_unless_done(
         Lookup::Result(recall) => {
             let (name, room) = match recall {
                 Recall::First { room } => ("first", room),
-                Recall::Over => ("over", None),
+                Recall::IgnoreResult => ("over", None),
                 Recall::Clear => ("clear", None),
             };
             let limit = request.owner.result_limit.get();
@@ -248,16 +248,16 @@ fn acquire_unless_done(
 }
 
 fn release(
-    request: &Request,
+    request: &NodeCommand,
     keep: Option<Duration>,
     was_held: bool,
     record: Option<&Kept>,
     form: Form,
 ) -> Packed {
     let (key, token) = (&*request.owner.key, &request.owner.token);
-    let mark = was_held.then(|| keys::waiting_in_parts(key)).flatten();
-    let declared = mark.filter(|_| form.declares_mark);
-    let undeclared = mark.filter(|_| !form.declares_mark);
+    let flag = was_held.then(|| keys::waiting_in_parts(key)).flatten();
+    let declared = flag.filter(|_| form.declares_flag);
+    let undeclared = flag.filter(|_| !form.declares_flag);
     let call = |script: &Script, with_text: bool, keys: &[&str]| {
         let mut command = script.call(with_text);
         command.arg(keys.len() as u64 + u64::from(declared.is_some()));
@@ -322,11 +322,11 @@ mod tests {
     fn a_plain_lock_costs_two_short_commands() {
         let owner = testing::owner("order:1");
         let token = String::from_utf8(owner.token.owner().0.to_vec()).expect("digits");
-        let words = |request: &Request| {
+        let words = |request: &NodeCommand| {
             let form = Form {
                 has_set_nx_get: true,
                 with_text: false,
-                declares_mark: true,
+                declares_flag: true,
                 pair: None,
             };
             let words =
@@ -340,8 +340,8 @@ mod tests {
         assert_eq!(words(&acquire), expected);
         let release = testing::release(&owner, None);
         let hash = RELEASE.hash();
-        let mark = "{order:1}:lock-waits";
-        let expected = format!("EVALSHA {hash} 2 order:1 {mark} {token}");
+        let flag = "{order:1}:lock-waits";
+        let expected = format!("EVALSHA {hash} 2 order:1 {flag} {token}");
         assert_eq!(words(&release), expected);
     }
 

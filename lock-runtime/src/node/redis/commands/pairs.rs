@@ -9,11 +9,11 @@ use super::Pair;
 use crate::node::redis::connection::{QueuedRequest, text};
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
-use crate::node::{Action, RefusalKind, Request};
+use crate::node::{Action, NodeCommand, RefusalKind};
 
 impl Server {
     pub(in crate::node::redis) fn pair_for(&self, queued: &QueuedRequest) -> Option<Pair> {
-        let Request { action, owner, .. } = &*queued.request;
+        let NodeCommand { action, owner, .. } = &*queued.request;
         match action {
             // `ASKING` counts for one command.
             Action::Acquire { .. } if !queued.is_asking => {
@@ -28,7 +28,7 @@ impl Server {
                 record: None,
             } => self.native_release.filter(|_| {
                 self.config.cluster.is_none()
-                    && self.declares_marks.load(Relaxed)
+                    && self.declares_flags.load(Relaxed)
                     && !self.refuses_native_release.load(Relaxed)
                     && !owner.was_replaced.load(Relaxed)
                     && keys::waiting_in_parts(&owner.key).is_some()
@@ -40,7 +40,7 @@ impl Server {
     /// The answer that one command would have given. `None`: that command has to be sent.
     pub(in crate::node::redis) fn merge(
         &self,
-        request: &Request,
+        request: &NodeCommand,
         [first, second]: [Value; 2],
     ) -> Option<Value> {
         if let Action::Acquire { .. } = request.action {
@@ -62,7 +62,7 @@ impl Server {
         {
             self.refuses_native_release.store(true, Relaxed);
         }
-        // Only the script deletes the mark of a forced release.
+        // Only the script deletes the tombstone of a forced release.
         None
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-/// See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) kind: RefusalKind,

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Address {
     Tcp(String, u16),

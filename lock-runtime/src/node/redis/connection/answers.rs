@@ -12,7 +12,6 @@ use super::TOO_LONG;
 /// In bytes. A longer answer closes the connection, so that no server can fill the memory of this process.
 pub(super) const MAX_ANSWER: usize = 1 << 20;
 
-/// See the [module](self).
 #[derive(Default)]
 pub(super) struct Answers {
     /// Exists while it has bytes of an answer.

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 /// After this time, the next address is tried too.
 const HEAD_START: Duration = Duration::from_millis(150);
 
-/// See the [module](self).
 #[derive(Debug, Default)]
 pub(in crate::node::redis) struct Dialer {
     /// The addresses that were tried and have not answered, the latest last. An address can accept a connection, and

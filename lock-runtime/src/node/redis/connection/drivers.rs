@@ -17,7 +17,6 @@ use tokio::task::coop::unconstrained;
 
 use super::{Driver, Evidence};
 
-/// See the [module](self).
 #[derive(Clone, Debug)]
 pub(crate) struct Drivers(mpsc::UnboundedSender<Added>);
 

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::{Caller, Outbox, Shared};
 
-/// See the [module](self).
 pub(super) struct InFlight {
     shared: Arc<Shared>,
     /// In the order of their commands.

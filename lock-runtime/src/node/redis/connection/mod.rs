@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::commands::encoder::Packed;
-use crate::node::{Action, NodeError, ReplyTo, Request};
+use crate::node::{Action, NodeCommand, NodeError, ReplyTo};
 use crate::util::mutex::Locked;
 
 pub(crate) use address::Address;
@@ -93,7 +93,7 @@ pub(super) trait ReadAnswer: Send + Sync {
 /// A request for a lock that waits for its answer.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct QueuedRequest {
-    pub(super) request: Arc<Request>,
+    pub(super) request: Arc<NodeCommand>,
     pub(super) reply: ReplyTo,
     /// The slot of the key is moving to this server. `ASKING` tells the server that the request is meant for it.
     pub(super) is_asking: bool,
@@ -101,13 +101,13 @@ pub(super) struct QueuedRequest {
     pub(super) is_final: bool,
     /// The text of the script was sent, because the server did not know its hash.
     pub(super) has_text: bool,
-    /// A release lists the mark of waiting processes among its keys.
-    pub(super) declares_mark: bool,
+    /// A release lists the flag of waiting processes among its keys.
+    pub(super) declares_flag: bool,
     /// It is two commands, so it gets two answers.
     pub(super) is_pair: bool,
 }
 
-/// See the [module](self). Clones share the connection.
+/// Clones share the connection.
 #[derive(Clone)]
 pub(super) struct Connection(Arc<Shared>);
 
@@ -172,7 +172,7 @@ impl Connection {
         self.0.outbox().socket = socket;
     }
 
-    /// Queues a request for a lock. `command`: `None` for the one that most servers share, [`Request::packed`].
+    /// Queues a request for a lock. `command`: `None` for the one that most servers share, [`NodeCommand::packed`].
     pub(super) fn request(
         &self,
         server: Arc<dyn ReadAnswer>,

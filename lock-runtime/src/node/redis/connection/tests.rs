@@ -297,7 +297,7 @@ fn is_written_by_its_caller(connection: &Connection) -> bool {
         is_asking: false,
         is_final: true,
         has_text: false,
-        declares_mark: true,
+        declares_flag: true,
         is_pair: false,
     };
     let mut command = Packed::default();

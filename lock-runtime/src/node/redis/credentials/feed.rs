@@ -26,7 +26,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 /// `None`: the first call is running. An error: the source has never returned credentials.
 type Latest = Option<Result<Credentials, Arc<str>>>;
 
-/// See the [module](self). Each clone knows which credentials it has returned. The default has no source.
+/// Each clone knows which credentials it has returned. The default has no source.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
     latest: Option<watch::Receiver<Latest>>,

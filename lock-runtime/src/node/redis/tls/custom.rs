@@ -16,7 +16,6 @@ use tokio_rustls::rustls::client::Resumption;
 /// How many threads the handshakes of a configuration can block.
 const MAX_THREADS: usize = 64;
 
-/// See the [module](self).
 #[derive(Clone)]
 pub(super) struct Custom(Arc<AssertUnwindSafe<Shared>>);
 

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Marks;
 use crate::key::LockKey;
-use crate::node::{Action, Ownership, ReplyTo, Request};
+use crate::node::{Action, NodeCommand, Ownership, ReplyTo};
 use crate::quorum::{Origin, Quorum, window};
 use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
@@ -32,7 +32,6 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_m
 /// The hash of the key, and the fencing token of the mark.
 type Position = (u64, u64);
 
-/// See the [module](self).
 #[derive(Debug)]
 pub(in crate::quorum) struct Withdrawals(Vec<Arc<Mutex<Queue>>>);
 
@@ -129,7 +128,7 @@ impl Withdrawal {
     /// Sends the request at once. The future removes the mark from the queue of the node, and returns whether it was confirmed.
     fn send(&self, quorum: &Quorum, node: usize) -> impl Future<Output = bool> + use<> {
         let position @ (_, token) = self.position;
-        let request = Request::new(
+        let request = NodeCommand::new(
             &self.owner,
             Action::Unmark(token..=token),
             quorum.deadline(),

@@ -45,7 +45,7 @@ fn wanted() -> Wanted {
 fn result(token: u64, left: Duration) -> Kept {
     let content = Content {
         kind: Kind::Value,
-        request: None,
+        request_hash: None,
         payload: token.to_string().into_bytes().into(),
     };
     Kept::Result(KeptResult {
