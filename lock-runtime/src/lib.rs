@@ -72,11 +72,11 @@ pub use admin::{
     Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, Permit,
     StoredResult,
 };
+pub use call::{Finish, assert_held};
 pub use config::{LockManagerBuilder, NodeSpec, memory};
 #[expect(deprecated)]
 pub use deprecated::{Holding, Shutdown, Verdict};
 pub use error::{AlreadyInstalled, ConfigError, LastRun, LockError, NodeVote, ReleaseError, Vote};
-pub use guard::{Finish, assert_held};
 #[cfg(feature = "cron")]
 pub use jobs::cron::{Cron, CronError, ToCron};
 pub use jobs::repeat::{Repeat, Repeatable};
@@ -103,10 +103,11 @@ pub use tokio_rustls::rustls;
 
 mod acquire;
 mod admin;
+mod call;
 mod config;
+mod database;
 mod deprecated;
 mod error;
-mod guard;
 mod jobs;
 mod key;
 mod lead;
@@ -129,9 +130,9 @@ mod util;
 /// Only for the code that the attribute generates. It is not in `__private`, because compiler messages show its path.
 #[doc(hidden)]
 pub mod fallback {
-    pub use crate::guard::fallback::*;
+    pub use crate::call::fallback::*;
     #[cfg(feature = "remember")]
-    pub use crate::remember::codec::{Codec, Storable};
+    pub use crate::call::outcome::codec::{Codec, Storable};
 }
 
 /// Only for the code that the attribute generates, and for our tests. It may change in any release.
@@ -146,7 +147,7 @@ pub mod __private {
     pub use ::std::format;
     pub use ::std::time::Duration;
 
-    pub use crate::guard::{
+    pub use crate::call::{
         ErrorText, Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease,
     };
     pub use crate::key::IntoKey;

@@ -7,6 +7,8 @@ mod nesting;
 mod no_return;
 mod pacing;
 mod renewer;
+#[cfg(feature = "remember")]
+pub(crate) mod result;
 
 use std::fmt;
 use std::sync::Arc;

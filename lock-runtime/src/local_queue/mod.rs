@@ -10,8 +10,7 @@
 //! A queue exists while a caller has the turn. An unused key leaves nothing behind.
 
 pub(crate) mod handover;
-mod permit;
-mod pool;
+mod turn;
 mod waiters;
 
 use std::collections::HashMap;
@@ -31,8 +30,8 @@ use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired, Origin, Startup};
 use crate::util::mutex::Locked;
 
-pub(crate) use permit::Turn;
-pub(crate) use pool::{PermitSet, PermitSets};
+pub(crate) use turn::Turn;
+pub(crate) use turn::permit_set::{PermitSet, PermitSets};
 
 use waiters::{Waiter, Waiters};
 

@@ -1,8 +1,5 @@
 //! `remember`: the `Ok` value of a function is stored, and later calls with the same key return it.
 
-pub(crate) mod codec;
-mod store;
-
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,17 +9,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use crate::call::fallback::error_text;
+use crate::call::outcome::codec::{Codec, Storable, Written, fingerprint};
+use crate::call::{Finish, Guard, running_lease};
 use crate::error::{LockError, Redacted};
-use crate::guard::fallback::error_text;
-use crate::guard::{Finish, Guard, running_lease};
 use crate::lease::Lease;
+use crate::lease::result::FreshResult;
 use crate::manager::LockRequest;
 use crate::node::{Content, Kept, Kind};
 use crate::options::{LockOptions, Remembering};
 use crate::quorum::NotAcquired;
 use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
-use codec::{Codec, Storable, Written, fingerprint};
-use store::FreshResult;
 
 /// A [`LockRequest`] whose result is stored. `C` is what happens if the caller is dropped: [`Finish`] or [`Stop`].
 ///

@@ -1,9 +1,11 @@
 //! The right to ask the nodes for a lock, and to hold it.
 
+pub(super) mod permit_set;
+
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::pool::Slot;
+use self::permit_set::Slot;
 use super::waiters::{Group, Waiter};
 use super::{KeyQueue, LocalQueue, Needs, NextTurn};
 use crate::error::LockError;

@@ -45,8 +45,8 @@ macro_rules! implement {
         use futures_util::future::BoxFuture;
 
         use super::{CLEAN_UP, Progress, Unprepared};
-        use crate::transaction::limits::in_two_waits;
-        use crate::transaction::{Database, DatabaseError, Dialect, Session};
+        use crate::database::limits::in_two_waits;
+        use crate::database::{Database, DatabaseError, Dialect, Session};
 
         /// A driver whose statements can take and return bytes.
         pub trait Bytes: Driver {

@@ -9,8 +9,8 @@ use super::claim::{Claimed, claim};
 use super::end::{Lent, Transaction};
 use super::receipt::{self, Done};
 use super::{Database, Isolation, failure};
+use crate::call::Guard;
 use crate::error::LockError;
-use crate::guard::Guard;
 use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, SETTING_LINES};
 

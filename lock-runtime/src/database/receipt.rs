@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::call::Guard;
 use crate::error::{LastRun, LockError};
-use crate::guard::Guard;
 use crate::node::{Content, Kind};
 use crate::options::LockOptions;
 use crate::token::LockOwner;

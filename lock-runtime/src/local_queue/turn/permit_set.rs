@@ -1,7 +1,7 @@
 //! The callers of one process that want one of the `permits` of a lock.
 //!
 //! They queue as other callers do. But the first one leaves the queue when it has a permit, or asks for one of many free ones. A holder then has a
-//! [`Slot`]. When its function ends, it offers its lock to the first caller, under the rules of a [handover](super::handover).
+//! [`Slot`]. When its function ends, it offers its lock to the first caller, under the rules of a [handover](handover).
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-use super::{LocalQueue, Needs, Turn, Until, handover};
 use crate::key::LockKey;
+use crate::local_queue::{LocalQueue, Needs, Turn, Until, handover};
 use crate::quorum::{Grant, Origin};
 use crate::util::mutex::Locked;
 use crate::util::time::random;
@@ -50,10 +50,10 @@ struct Holdings {
 
 /// A permit that this process holds or asks for.
 #[derive(Debug)]
-pub(super) struct Slot {
-    pub(super) set: Arc<PermitSet>,
-    pub(super) index: u16,
-    pub(super) is_held: bool,
+pub(in crate::local_queue) struct Slot {
+    pub(in crate::local_queue) set: Arc<PermitSet>,
+    pub(in crate::local_queue) index: u16,
+    pub(in crate::local_queue) is_held: bool,
 }
 
 /// Counts a caller until it is dropped.
@@ -152,7 +152,11 @@ impl PermitSet {
     }
 
     /// Keeps the lock for a caller. If there is none, both come back.
-    pub(super) fn offer(&self, permit: Turn, grant: Grant) -> Option<(Turn, Grant)> {
+    pub(in crate::local_queue) fn offer(
+        &self,
+        permit: Turn,
+        grant: Grant,
+    ) -> Option<(Turn, Grant)> {
         let mut state = self.state.locked();
         if state.offers.len() >= state.callers {
             return Some((permit, grant));
@@ -178,7 +182,7 @@ impl PermitSet {
     }
 
     /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
-    pub(super) fn stand_back(self: &Arc<Self>) -> Option<Turn> {
+    pub(in crate::local_queue) fn stand_back(self: &Arc<Self>) -> Option<Turn> {
         let needs = Needs {
             ttl: Duration::ZERO,
             fenced: false,

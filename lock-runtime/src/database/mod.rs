@@ -1,4 +1,19 @@
-//! What a driver has to do.
+//! The SQL and the drivers of [transactions](crate::transaction). This file says what a driver has to do.
+
+mod begin;
+mod claim;
+mod end;
+mod failure;
+mod limits;
+mod receipt;
+#[cfg(feature = "remember")]
+pub(crate) mod remembered;
+pub(crate) mod request;
+mod rows;
+#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
+pub(crate) mod sqlx;
+mod statements;
+pub(crate) mod table;
 
 use std::fmt;
 use std::sync::Arc;

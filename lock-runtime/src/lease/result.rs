@@ -13,17 +13,17 @@ use crate::telemetry::{CALL_LINES, ResultOutcome, report};
 
 /// The result of a function that has succeeded.
 #[derive(Debug)]
-pub(super) struct FreshResult {
-    pub(super) content: Arc<Content>,
-    pub(super) life: Duration,
+pub(crate) struct FreshResult {
+    pub(crate) content: Arc<Content>,
+    pub(crate) life: Duration,
     /// Gets the chosen result if that is another one. Otherwise, it is dropped when the caller may return.
-    pub(super) caller: oneshot::Sender<Arc<Content>>,
+    pub(crate) caller: oneshot::Sender<Arc<Content>>,
 }
 
 impl FreshResult {
     /// Queues the release. The rest runs on the thread of the manager, so it continues if the caller is gone. The callers
     /// behind the turn wait for the result, so none of them runs the function while the nodes are in doubt.
-    pub(super) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
+    pub(crate) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
         let (options, metrics) = (&lease.options, lease.metrics.clone());
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);

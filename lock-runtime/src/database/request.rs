@@ -7,9 +7,9 @@ use futures_util::future::BoxFuture;
 use super::begin::Open;
 use super::receipt::Receipt;
 use super::{Database, Isolation, Session};
+use crate::call::fallback::error_text;
+use crate::call::{Finish, Guard, running_lease};
 use crate::error::LockError;
-use crate::guard::fallback::error_text;
-use crate::guard::{Finish, Guard, running_lease};
 use crate::jobs::Once;
 use crate::lease::Lease;
 use crate::manager::{Always, LockRequest};
@@ -108,9 +108,9 @@ impl<D: Database, C> TransactionRequest<D, crate::remember::Remember<C>> {
         T: serde::Serialize + serde::de::DeserializeOwned + Send + 'static,
         E: Send + 'static,
     {
-        use super::Begun;
+        use super::remembered::Begun;
+        use crate::call::outcome::codec::Storable;
         use crate::remember::Remembered;
-        use crate::remember::codec::Storable;
 
         let (mut guard, codec) = (Guard::new(self.request), Result::<T, E>::codec());
         let open = match guard

@@ -12,28 +12,12 @@
 //! answer is as durable as a new commit. Otherwise, the body runs in a transaction. The last statement of that transaction replaces the
 //! owner, but only if it is still that of the call. So the last claim wins, and no clock decides.
 
-mod begin;
-mod claim;
-mod database;
-mod end;
-mod failure;
-mod limits;
-mod receipt;
-#[cfg(feature = "remember")]
-mod remembered;
-mod request;
-mod rows;
+pub use crate::database::request::TransactionRequest;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-mod sqlx;
-mod statements;
-mod table;
-
-pub use database::{Database, DatabaseError, Dialect, Isolation, Session};
-pub use request::TransactionRequest;
-#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-pub use sqlx::{Unprepared, unprepared};
-pub use table::{CREATE_TABLE, create_table};
+pub use crate::database::sqlx::{Unprepared, unprepared};
+pub use crate::database::table::{CREATE_TABLE, create_table};
+pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session};
 
 #[doc(hidden)]
 #[cfg(feature = "remember")]
-pub use remembered::Begun;
+pub use crate::database::remembered::Begun;

@@ -9,9 +9,9 @@ use super::claim::Claimed;
 use super::end::Transaction;
 use super::receipt::{self, Done, Receipt};
 use super::{Database, Isolation};
+use crate::call::Guard;
+use crate::call::outcome::codec::Codec;
 use crate::error::LockError;
-use crate::guard::Guard;
-use crate::remember::codec::Codec;
 use crate::remember::{self, warn_of_change};
 
 /// How a call continues.

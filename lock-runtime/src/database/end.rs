@@ -12,8 +12,8 @@ use super::failure::{self, FIX_SETTINGS, Step, explain, refused};
 use super::limits::{answered, limited};
 use super::receipt::{self, Receipt};
 use super::rows::{NotOurs, Rows};
+use crate::call::Guard;
 use crate::error::LockError;
-use crate::guard::Guard;
 use crate::lease::LeaseInner;
 use crate::telemetry::{Loss, ResultOutcome};
 

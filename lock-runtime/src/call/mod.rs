@@ -3,9 +3,10 @@
 mod by_hand;
 mod failure;
 pub(crate) mod fallback;
-mod finish;
 #[cfg(feature = "axum")]
 mod http;
+pub(crate) mod outcome;
+mod task;
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -24,7 +25,7 @@ use crate::quorum::expiry::End;
 use crate::telemetry::{CALL_LINES, CallSpan, Cancellation};
 
 pub use failure::{ErrorText, Returned};
-pub use finish::Finish;
+pub use task::Finish;
 
 /// Panics if this code does not run under a lock. Use it in functions that must never be called without one.
 ///

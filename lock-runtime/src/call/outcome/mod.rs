@@ -1,0 +1,4 @@
+//! How a success is stored.
+
+#[cfg(feature = "remember")]
+pub(crate) mod codec;
