@@ -48,6 +48,12 @@ pub(super) enum Situation {
     LostAfterPoint,
     /// An operator saw a key in doubt.
     DoubtSeen,
+    /// A node was asked which permits are free.
+    Surveyed,
+    /// A caller got another permit than the first.
+    OtherPermit,
+    /// A call followed a release in the background that the nodes had refused.
+    FollowedOwnRelease,
 }
 
 impl Situation {
@@ -120,6 +126,16 @@ impl Coverage {
 
     pub(super) fn assert_marks(&self) {
         self.assert_has(&Situation::OF_MARKS);
+    }
+
+    pub(super) fn assert_permits(&self) {
+        use Situation::{AcquiredAfterFaults, HandedOver, Lost, OtherPermit, Surveyed};
+        self.assert_has(&[Surveyed, OtherPermit, HandedOver, Lost, AcquiredAfterFaults]);
+    }
+
+    pub(super) fn assert_background(&self) {
+        use Situation::{AcquiredAfterFaults, FollowedOwnRelease, HandedOver, Lost};
+        self.assert_has(&[FollowedOwnRelease, HandedOver, Lost, AcquiredAfterFaults]);
     }
 
     fn assert_has(&self, situations: &[Situation]) {

@@ -27,7 +27,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coverage::Coverage;
-use scenario::{JOBS, Mutant, NEW_DEPLOYMENTS};
+use scenario::{BACKGROUND, JOBS, Mutant, NEW_DEPLOYMENTS, PERMITS};
 use world::{Outcome, run};
 
 /// The seeds without `LOCK_SEED`. `scripts/prove` runs more.
@@ -95,16 +95,21 @@ fn assert_none_failed(failed: &[(u64, Outcome)], printed_lines: usize) {
     );
 }
 
-#[test]
-fn no_schedule_breaks_a_promise() {
-    let seeds = seeds_from_env().unwrap_or(SEEDS);
+/// Runs the worlds of one kind, and checks that they contain its situations. `usual`: the seeds without `LOCK_SEED`.
+fn run_worlds(first: u64, usual: Range<u64>, assert_coverage: fn(&Coverage)) {
+    let seeds = seeds_from_env().unwrap_or(usual);
     let is_range = seeds.end - seeds.start > 1;
-    let (coverage, failed) = run_all(&seeds);
+    let (coverage, failed) = run_all(&(first + seeds.start..first + seeds.end));
     println!("{coverage:?}");
     assert_none_failed(&failed, if is_range { PRINTED_LINES } else { usize::MAX });
     if is_range {
-        coverage.assert_complete();
+        assert_coverage(&coverage);
     }
+}
+
+#[test]
+fn no_schedule_breaks_a_promise() {
+    run_worlds(0, SEEDS, Coverage::assert_complete);
 }
 
 #[test]
@@ -115,13 +120,7 @@ fn no_new_deployment_breaks_a_promise() {
 
 #[test]
 fn no_schedule_runs_a_job_too_often() {
-    let seeds = seeds_from_env().unwrap_or(0..150);
-    let (coverage, failed) = run_all(&(JOBS + seeds.start..JOBS + seeds.end));
-    println!("{coverage:?}");
-    assert_none_failed(&failed, PRINTED_LINES);
-    if seeds.end - seeds.start > 1 {
-        coverage.assert_jobs();
-    }
+    run_worlds(JOBS, 0..150, Coverage::assert_jobs);
 }
 
 #[test]
@@ -145,22 +144,13 @@ fn rare_schedules_break_no_promise() {
 #[cfg(feature = "remember")]
 #[test]
 fn no_schedule_gives_a_key_two_results() {
-    let (first, seeds) = (scenario::RESULTS, seeds_from_env().unwrap_or(0..30));
-    let is_range = seeds.end - seeds.start > 1;
-    let (coverage, failed) = run_all(&(first + seeds.start..first + seeds.end));
-    println!("{coverage:?}");
-    assert_none_failed(&failed, if is_range { PRINTED_LINES } else { usize::MAX });
-    if is_range {
-        coverage.assert_results();
-    }
+    run_worlds(scenario::RESULTS, 0..30, Coverage::assert_results);
 }
 
 #[cfg(feature = "remember")]
 #[test]
 fn no_moving_lock_repeats_a_result() {
-    let (first, seeds) = (scenario::MOVING_LOCKS, seeds_from_env().unwrap_or(0..20));
-    let (_, failed) = run_all(&(first + seeds.start..first + seeds.end));
-    assert_none_failed(&failed, PRINTED_LINES);
+    run_worlds(scenario::MOVING_LOCKS, 0..20, |_| {});
 }
 
 #[cfg(feature = "remember")]
@@ -177,14 +167,7 @@ fn a_refusal_that_frees_the_lock_is_detected() {
 #[cfg(feature = "remember")]
 #[test]
 fn no_schedule_passes_a_point_of_no_return_twice() {
-    let (first, seeds) = (scenario::MARKS, seeds_from_env().unwrap_or(0..30));
-    let is_range = seeds.end - seeds.start > 1;
-    let (coverage, failed) = run_all(&(first + seeds.start..first + seeds.end));
-    println!("{coverage:?}");
-    assert_none_failed(&failed, if is_range { PRINTED_LINES } else { usize::MAX });
-    if is_range {
-        coverage.assert_marks();
-    }
+    run_worlds(scenario::MARKS, 0..30, Coverage::assert_marks);
 }
 
 #[cfg(feature = "remember")]
@@ -198,6 +181,36 @@ fn wrong_marks_are_detected() {
     ] {
         assert_detected(mutant, scenario::MARKS..scenario::MARKS + 100, expected);
     }
+}
+
+#[test]
+fn no_schedule_exceeds_the_permits() {
+    run_worlds(PERMITS, 0..40, Coverage::assert_permits);
+}
+
+#[test]
+fn no_schedule_breaks_a_release_in_the_background() {
+    run_worlds(BACKGROUND, 0..40, Coverage::assert_background);
+}
+
+#[test]
+fn wrong_permits_are_detected() {
+    let seeds = || PERMITS..PERMITS + 100;
+    assert_detected(Mutant::ReleasesFreeAnotherPermit, seeds(), "two holders");
+    assert_detected(
+        Mutant::SurveysHideFreePermits,
+        seeds(),
+        "did not get the lock",
+    );
+}
+
+#[test]
+fn a_release_in_the_background_that_is_not_completed_is_detected() {
+    let (mutant, seeds) = (
+        Mutant::RepeatedReleasesDoNothing,
+        BACKGROUND..BACKGROUND + 20,
+    );
+    assert_detected(mutant, seeds, "after its own release");
 }
 
 #[test]

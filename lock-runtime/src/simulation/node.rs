@@ -8,11 +8,12 @@ use tokio::runtime::Handle;
 use tokio::time::sleep_until;
 
 use super::clock::Clock;
+use super::coverage::Situation;
 use super::network::{ConnectResult, Shared};
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeCommand, NodeError,
-    Pending, ReplyTo, VotingState, WaiterId, Watched,
+    Pending, ReplyTo, Survey, VotingState, WaiterId, Watched,
 };
 
 #[derive(Clone)]
@@ -177,6 +178,39 @@ impl Node for SimulatedNode {
                 watch: Some(watch),
                 is_next: true,
             })
+        })
+    }
+
+    fn survey(
+        self: Arc<Self>,
+        keys: Arc<[Arc<str>]>,
+        tracks: bool,
+        _: Deadline,
+    ) -> Pending<Survey> {
+        Box::pin(async move {
+            let incarnation = self.connect().await?;
+            let (watches, connection) = {
+                let mut network = self.shared.network();
+                network.recorder.coverage.add(Situation::Surveyed, 1);
+                let watches =
+                    tracks.then(|| network.watches(self.client, self.node).watch_permits(&keys));
+                (watches, network.connection_number(self.client, self.node))
+            };
+            let subscription = |key| Subscription {
+                key,
+                client: self.client,
+                connection,
+            };
+            let tracked = keys.iter().filter(|_| tracks).cloned();
+            let subscriptions = tracked.map(subscription).collect();
+            match self.ask(ServerRequest::Survey(keys, subscriptions)).await? {
+                ServerAnswer::Taken(taken) => Ok(Survey {
+                    taken,
+                    vote: self.check_vote(incarnation),
+                    watches: watches.unwrap_or_default(),
+                }),
+                other => unexpected(&other),
+            }
         })
     }
 

@@ -184,7 +184,7 @@ impl Recorder {
     /// Finds the attempt of a token, or creates it.
     pub(super) fn attempt(&mut self, client: usize, token: &Token, key: &str, now: u64) -> usize {
         self.find_attempt(token).unwrap_or_else(|| {
-            let key = key.trim_start_matches("key-").parse();
+            let key = key.rsplit(['-', ':']).next().unwrap_or_default().parse();
             self.attempts.push(Attempt {
                 client,
                 token: token.clone(),

@@ -1,7 +1,10 @@
 //! The plan of a simulated world: its faults, clocks and sizes. It follows from the seed, before any client runs. All
 //! times are milliseconds since the start.
 
+use std::sync::Arc;
+
 use super::rng::Rng;
+use crate::node::PermitKeys;
 
 /// A restarted node abstains for this time.
 pub(super) const MAX_TTL: u64 = 800;
@@ -43,6 +46,15 @@ pub(super) const MOVING_TTL: u64 = 150;
 /// From this seed on, the worlds are like those of [`RESULTS`], and most bodies have a point of no return.
 pub(super) const MARKS: u64 = 5_000_000;
 
+/// From this seed on, the clients share the permits of one lock. The recorder counts each permit as a key.
+pub(super) const PERMITS: u64 = 6_000_000;
+
+/// From this seed on, most functions release in the background.
+pub(super) const BACKGROUND: u64 = 7_000_000;
+
+/// Only one worker uses a key that begins with this. The servers refuse its first release, as for a script that they do not know.
+pub(super) const OWN_KEY: &str = "own-";
+
 /// A deliberate mistake in the nodes. The recorder has to detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
@@ -79,6 +91,12 @@ pub(super) enum Mutant {
     RefusedMarksAreConfirmed,
     /// A body that takes its mark back deletes any mark.
     DeletionsIgnoreTheToken,
+    /// The release of a permit also frees permit 0.
+    ReleasesFreeAnotherPermit,
+    /// A survey reports each permit as taken.
+    SurveysHideFreePermits,
+    /// A node confirms a repeated release, and keeps the lock.
+    RepeatedReleasesDoNothing,
 }
 
 /// A node between a start and the next crash.
@@ -136,7 +154,9 @@ impl Scenario {
         let clients = 2 + rng.index(2);
         let keys = if (MOVING_LOCKS..MARKS).contains(&seed) {
             3
-        } else if seed >= RESULTS {
+        } else if (PERMITS..BACKGROUND).contains(&seed) {
+            2 + rng.index(2)
+        } else if (RESULTS..PERMITS).contains(&seed) {
             12
         } else {
             1 + rng.index(2)
@@ -152,7 +172,7 @@ impl Scenario {
             mutant,
             max_incarnations: if has_crashes { 3 } else { 1 },
             has_new_nodes,
-            has_results: seed >= RESULTS,
+            has_results: (RESULTS..PERMITS).contains(&seed),
             common_crash: if is_new_deployment {
                 Some(rng.between(20, 120))
             } else {
@@ -234,7 +254,7 @@ impl Scenario {
     }
 
     pub(super) fn has_results(&self) -> bool {
-        self.seed >= RESULTS
+        (RESULTS..PERMITS).contains(&self.seed)
     }
 
     pub(super) fn has_moving_locks(&self) -> bool {
@@ -242,7 +262,24 @@ impl Scenario {
     }
 
     pub(super) fn has_marks(&self) -> bool {
-        self.seed >= MARKS
+        (MARKS..PERMITS).contains(&self.seed)
+    }
+
+    pub(super) fn has_permits(&self) -> bool {
+        (PERMITS..BACKGROUND).contains(&self.seed)
+    }
+
+    /// Half of the worlds with permits have it too.
+    pub(super) fn releases_in_background(&self) -> bool {
+        self.seed >= BACKGROUND || self.has_permits() && self.seed.is_multiple_of(2)
+    }
+
+    /// The name of a key on the nodes.
+    pub(super) fn wire(&self, key: usize) -> Arc<str> {
+        match u16::try_from(key) {
+            Ok(permit) if self.has_permits() => PermitKeys::of("key-0".into()).key(permit),
+            _ => format!("key-{key}").into(),
+        }
     }
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {

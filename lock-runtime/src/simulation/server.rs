@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use super::clock::Clock;
-use super::scenario::{Mutant, Scenario};
+use super::scenario::{Mutant, OWN_KEY, Scenario};
 use crate::node::{
     Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, KeyState, MemoryNode, Node,
     NodeCommand, NodeError, Ownership, Pending, ReplyTo, Token,
@@ -22,6 +22,8 @@ pub(super) enum ServerRequest {
     Inspect(Arc<str>),
     /// Returns the holder. The server then reports the next change.
     Watch(Subscription),
+    /// Returns how long each key is taken. The server reports the next change of those that have a subscription.
+    Survey(Arc<[Arc<str>]>, Vec<Subscription>),
     Ping,
     ForceRelease(Arc<ForceReleaseRequest>),
     LastVote,
@@ -42,6 +44,7 @@ impl ServerRequest {
             },
             Self::Inspect(_) => "inspect",
             Self::Watch(_) => "watch",
+            Self::Survey(..) => "survey",
             Self::Ping => "ping",
             Self::ForceRelease(_) => "force release",
             Self::LastVote => "last vote",
@@ -63,6 +66,7 @@ pub(super) type AnswerResult = Result<ServerAnswer, NodeError>;
 pub(super) enum ServerAnswer {
     Lock(Answer),
     Holder(Option<Holder>),
+    Taken(Vec<Option<Duration>>),
     State(Box<KeyState>),
     /// The last incarnation that had a vote, if the server still knows it.
     LastVote(Option<usize>),
@@ -84,6 +88,7 @@ impl ServerAnswer {
             Self::Lock(Answer::NotOurs) => "not ours",
             Self::Holder(Some(_)) => "has a holder",
             Self::Holder(None) => "has no holder",
+            Self::Taken(_) => "taken",
             Self::State(_) => "state",
             Self::LastVote(_) => "last vote",
             Self::Done => "done",
@@ -195,6 +200,16 @@ impl Server {
                 self.subscriptions.insert(subscription.clone());
                 self.holder(&subscription.key).map(ServerAnswer::Holder)
             }
+            ServerRequest::Survey(keys, subscriptions) => {
+                self.subscriptions.extend(subscriptions.iter().cloned());
+                let hides = self.scenario.has(Mutant::SurveysHideFreePermits);
+                let hidden = hides.then_some(Duration::from_secs(1));
+                let taken = keys.iter().map(|key| {
+                    let remaining = self.holder(key)?.and_then(|holder| holder.remaining);
+                    Ok(remaining.or(hidden))
+                });
+                taken.collect::<Result<_, _>>().map(ServerAnswer::Taken)
+            }
             ServerRequest::Ping => Ok(ServerAnswer::Done),
             ServerRequest::ForceRelease(request) => {
                 let request = ForceReleaseRequest {
@@ -226,6 +241,9 @@ impl Server {
 
     fn lock(&mut self, client: usize, request: &NodeCommand) -> Result<Answer, NodeError> {
         let (key, mut token) = (&request.owner.key, request.owner.token.clone());
+        if let Some(answer) = self.disturb_release(request) {
+            return answer;
+        }
         let record = match &request.action {
             Action::Release {
                 record: Some(record),
@@ -296,6 +314,28 @@ impl Server {
         // A server reports each write, even a renewal.
         self.changed = Some(Arc::clone(key));
         Ok(answer)
+    }
+
+    /// Returns the answer to a release that the server does not execute.
+    fn disturb_release(&self, request: &NodeCommand) -> Option<Result<Answer, NodeError>> {
+        let Action::Release {
+            was_held, is_retry, ..
+        } = request.action
+        else {
+            return None;
+        };
+        if self.scenario.has(Mutant::ReleasesFreeAnotherPermit)
+            && let Some((first, token)) = self.last_owners.get_key_value(&self.scenario.wire(0))
+            && *first != request.owner.key
+        {
+            let owner = Ownership::new(Arc::clone(first), token.clone());
+            drop(self.ask_memory(&NodeCommand::new(&owner, request.action.clone(), no_wait())));
+        }
+        if is_retry && self.scenario.has(Mutant::RepeatedReleasesDoNothing) {
+            return Some(Ok(Answer::Released { others_wait: false }));
+        }
+        let is_refused = was_held && !is_retry && request.owner.key.starts_with(OWN_KEY);
+        is_refused.then(|| Err("the script is not known".into()))
     }
 
     /// Stores or deletes a mark. That changes no lock.

@@ -1,5 +1,6 @@
 //! The work of the clients. They acquire, hold and release locks in all ways that the crate offers.
 
+mod background;
 #[cfg(feature = "remember")]
 mod history;
 #[cfg(feature = "remember")]
@@ -148,12 +149,11 @@ impl Worker {
         if self.shared.scenario.has_results() {
             return self.pay_after_faults().await;
         }
-        let request = self
-            .manager
-            .lock("key-0")
-            .ttl(Duration::from_millis(MAX_TTL))
-            .wait(Duration::from_millis(MAX_WAIT))
-            .fenced(true);
+        if self.shared.scenario.releases_in_background() {
+            self.follow_own_release().await;
+        }
+        let request = self.request(&[0], true).ttl(Duration::from_millis(MAX_TTL));
+        let request = request.wait(Duration::from_millis(MAX_WAIT));
         let planned = PlannedRequest {
             keys: vec![0],
             ttl: MAX_TTL,
@@ -182,7 +182,7 @@ impl Worker {
         if self.rng.one_in(6) {
             return self.watch_only().await;
         }
-        if self.rng.one_in(10) {
+        if self.rng.one_in(10) && !self.shared.scenario.has_permits() {
             return self.force_release().await;
         }
         let planned = self.plan_request();
@@ -299,12 +299,10 @@ impl Worker {
             _ => self.rng.between(60, MAX_TTL),
         };
         let ttl = if holds_until_lost { MAX_TTL } else { ttl };
-        let names = keys.iter().map(|key| format!("key-{key}"));
+        let fenced = !self.rng.one_in(4);
         let mut request = self
-            .manager
-            .lock_all(names)
+            .request(&keys, fenced)
             .ttl(Duration::from_millis(ttl))
-            .fenced(!self.rng.one_in(4))
             .extend(!self.rng.one_in(3) && !holds_until_lost);
         if holds_until_lost || !self.rng.one_in(3) {
             request = request.wait(self.up_to(600));
@@ -316,6 +314,21 @@ impl Worker {
             request = request.max_hold(Duration::from_millis(ttl) + self.up_to(300));
         }
         PlannedRequest { keys, ttl, request }
+    }
+
+    /// In a world with permits, it asks for any of them in place of these keys.
+    fn request(&mut self, keys: &[usize], fenced: bool) -> LockRequest {
+        let scenario = &self.shared.scenario;
+        let request = if scenario.has_permits() {
+            self.manager.lock("key-0").permits(scenario.keys)
+        } else {
+            let names = keys.iter().map(|key| format!("key-{key}"));
+            self.manager.lock_all(names).fenced(fenced)
+        };
+        if scenario.releases_in_background() && !self.rng.one_in(4) {
+            return request.release_in_background();
+        }
+        request
     }
 
     /// Runs a function that the lock protects. It sleeps for each step, and can extend its lease after one of them.
@@ -369,6 +382,20 @@ impl Worker {
         let now = self.clock.now();
         let (remaining, fence) = (lease.remaining(), lease.fence());
         let recorder = &mut self.shared.network().recorder;
+        let (permit, scenario) = ([lease.permit()], &self.shared.scenario);
+        let keys = if scenario.has_permits() {
+            &permit
+        } else {
+            keys
+        };
+        recorder
+            .coverage
+            .add(Situation::OtherPermit, (lease.permit() > 0).into());
+        if lease.permit() >= scenario.keys {
+            recorder
+                .faults
+                .push(format!("the permit {} does not exist", lease.permit()));
+        }
         let ids = recorder.acquired(self.client, keys, ttl, now, fence, lease);
         recorder.checked(&ids, now, remaining);
         RecordedLocks {

@@ -221,7 +221,7 @@ impl World {
         for (node, server) in self.servers.iter_mut().enumerate() {
             server.restart(scenario.incarnation(node, FAULTS_END).unwrap_or(0));
             for key in 0..scenario.keys {
-                let key = format!("key-{key}");
+                let key = scenario.wire(key);
                 if self.time.at(END, || server.has(&key)) {
                     let fault = format!("{key} still exists on node {node}");
                     recorder.faults.push(fault);
