@@ -8,13 +8,13 @@ use futures_util::future::{Either, select};
 use tokio::time::timeout;
 
 use super::long_wait::LONG;
-use super::{Acquirer, Grants};
+use super::{Grants, Wish};
 use crate::error::LockError;
 use crate::lease::{LeaseInner, TransactionTurn, current};
 use crate::local_queue::{Until, handover};
 use crate::options::{Body, LockOptions};
 use crate::quorum::NotAcquired;
-use crate::telemetry::{CALL_LINES, CallMetrics};
+use crate::telemetry::CALL_LINES;
 
 const WAY_OUT: &str = "await the transactions one after the other, and start none in the loop over a `buffer_unordered` of them";
 
@@ -42,14 +42,11 @@ impl Enclosed {
     }
 }
 
-impl Acquirer {
+impl Wish<'_> {
     /// Returns the turn too, unless another attribute of the function keeps it.
-    pub(super) async fn acquire_in_turn(
-        &self,
+    pub(super) async fn in_turn(
+        mut self,
         enclosed: Enclosed,
-        options: &LockOptions,
-        mut until: Until,
-        metrics: &CallMetrics,
         attempts: &mut u32,
     ) -> Result<(Grants, Option<TransactionTurn>), NotAcquired> {
         let (function, shared) = (
@@ -58,27 +55,32 @@ impl Acquirer {
         );
         let mut kept = function.and_then(|function| function.replace_turn(None));
         let (grants, turn) = loop {
-            let began = self.quorum.runtime.now();
+            let began = self.acquirer.quorum.runtime.now();
             let turn = match kept.take() {
                 Some(turn) => turn,
-                None => self.transaction_turn(shared, options).await?,
+                None => self.transaction_turn(shared).await?,
             };
             // `wait` is for the lock alone.
-            if let Until::Deadline(end) = until {
-                let waited = self.quorum.runtime.now().saturating_duration_since(began);
-                until = end
+            if let Until::Deadline(end) = self.until {
+                let waited = self
+                    .acquirer
+                    .quorum
+                    .runtime
+                    .now()
+                    .saturating_duration_since(began);
+                self.until = end
                     .checked_add(waited)
                     .map_or(Until::Forever, Until::Deadline);
             }
-            let once = self.acquire_until(options, Until::FirstAttempt, metrics, attempts);
-            match once.await {
+            let until = Until::FirstAttempt;
+            match (Self { until, ..self }).acquire(attempts).await {
                 Err(NotAcquired::Refused(error))
-                    if until != Until::FirstAttempt && (error.is_busy() || error.is_outage()) => {}
+                    if self.until != Until::FirstAttempt
+                        && (error.is_busy() || error.is_outage()) => {}
                 acquired => break (acquired?, turn),
             }
             drop(turn);
-            let grants = self.acquire_until(options, until, metrics, attempts);
-            let grants = grants.await?;
+            let grants = self.acquire(attempts).await?;
             if let Some(turn) = shared.turns().try_now() {
                 break (grants, turn);
             }
@@ -93,13 +95,10 @@ impl Acquirer {
     }
 
     /// The time begins again whenever another transaction gets its turn, so a long batch passes.
-    async fn transaction_turn(
-        &self,
-        shared: &LeaseInner,
-        options: &LockOptions,
-    ) -> Result<TransactionTurn, LockError> {
+    async fn transaction_turn(&self, shared: &LeaseInner) -> Result<TransactionTurn, LockError> {
+        let options = self.options;
         let (turns, patience, outer) = (shared.turns(), options.patience(), shared.options.name);
-        let refused = pin!(self.quorum.lifecycle.refuses(options.origin));
+        let refused = pin!(self.acquirer.quorum.lifecycle.refuses(options.origin));
         let waiting = pin!(turns.wait());
         let mut waiting = select(waiting, refused);
         let mut stalled = Duration::ZERO;

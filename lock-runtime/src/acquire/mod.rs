@@ -3,12 +3,13 @@
 //! All of it runs in the future of the caller. If that is dropped, the locks that were acquired are released, and the
 //! next caller gets the turn.
 
-mod attempts;
 mod in_turn;
+mod locks;
 mod long_wait;
 mod permits;
 mod release_watch;
 mod standby;
+mod wait;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use futures_util::future::Either;
+use tokio::time::Instant;
 
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
@@ -26,8 +28,8 @@ use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
 use crate::telemetry::CallMetrics;
 
-use attempts::Attempts;
 use in_turn::Enclosed;
+use locks::Locks;
 
 type Grants = PerKey<(Turn, Grant)>;
 
@@ -86,14 +88,15 @@ impl Acquirer {
                 None => Until::Forever,
             };
             let acquired = {
+                let wish = Wish {
+                    acquirer: self,
+                    options: &options,
+                    metrics,
+                    until,
+                };
                 let work = pin!(match Enclosed::of(&options) {
-                    Some(enclosed) => Either::Left(Box::pin(
-                        self.acquire_in_turn(enclosed, &options, until, metrics, attempts)
-                    )),
-                    None => Either::Right(
-                        self.acquire_until(&options, until, metrics, attempts)
-                            .map_ok(|grants| (grants, None))
-                    ),
+                    Some(enclosed) => Either::Left(Box::pin(wish.in_turn(enclosed, attempts))),
+                    None => Either::Right(wish.acquire(attempts).map_ok(|grants| (grants, None))),
                 });
                 let runtime = &self.quorum.runtime;
                 long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
@@ -124,115 +127,6 @@ impl Acquirer {
         }
     }
 
-    async fn acquire_until(
-        &self,
-        options: &LockOptions,
-        until: Until,
-        metrics: &CallMetrics,
-        attempts: &mut u32,
-    ) -> Result<Grants, NotAcquired> {
-        if let Some(permits) = options.permits {
-            let held = Box::pin(self.acquire_permit(options, permits, until, metrics, attempts));
-            return Ok([held.await?].into());
-        }
-        let turns = {
-            let mut next: PerKey<NextTurn> = match (&options.remember, &*options.keys) {
-                (Some(_), _) => Box::pin(self.turns_unless_stored(options, until)).await?,
-                // Most calls have one key, and their future needs no room for earlier turns.
-                (None, [key]) => [self.wait_for_turn(key, options, until, &[]).await?].into(),
-                (None, _) => Box::pin(self.wait_for_turns(options, until)).await?,
-            };
-            if let [only] = &mut *next
-                && let Some(grant) = only.grant.take()
-                && let Some(grant) = handover::take_over(grant, options.needs())
-            {
-                if !self.quorum.lifecycle.admits(options.origin) {
-                    return Err(LockError::shutting_down(&grant.key).into());
-                }
-                self.quorum.counters.handed_over.add();
-                metrics.handed_over();
-                let turns = next.into_iter().map(|next| next.turn);
-                return Ok(turns.zip([grant]).collect());
-            }
-            next.into_iter().map(|next| next.turn).collect()
-        };
-        // Boxed, because most calls that wait are in the queue, and do not need this state.
-        Box::pin(Attempts::new(self, options, until, attempts).run(turns)).await
-    }
-
-    /// Waits in the queue of each key, in the same order as all other callers.
-    async fn wait_for_turns(
-        &self,
-        options: &LockOptions,
-        until: Until,
-    ) -> Result<PerKey<NextTurn>, NotAcquired> {
-        let mut turns: PerKey<NextTurn> = PerKey::with_capacity(options.keys.len());
-        for key in &options.keys {
-            let turn = self.wait_for_turn(key, options, until, &turns).await?;
-            turns.push(turn);
-        }
-        Ok(turns)
-    }
-
-    /// `earlier`: the turns that the caller has for its other keys.
-    async fn wait_for_turn(
-        &self,
-        key: &LockKey,
-        options: &LockOptions,
-        until: Until,
-        earlier: &[NextTurn],
-    ) -> Result<NextTurn, NotAcquired> {
-        let now = self.quorum.runtime.now();
-        let place = match self.queue.join(key, options.needs(), until, now) {
-            Ok(turn) => {
-                return Ok(NextTurn { grant: None, turn });
-            }
-            Err(place) => place?,
-        };
-        let record_wait = |later| {
-            for earlier in earlier {
-                earlier.turn.record_wait(later, now);
-            }
-        };
-        record_wait(Some(key));
-        let turn = long_wait::turn(place, options, until, now).await?;
-        record_wait(None);
-        Ok(turn)
-    }
-
-    /// The same for `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
-    async fn turns_unless_stored(
-        &self,
-        options: &LockOptions,
-        until: Until,
-    ) -> Result<PerKey<NextTurn>, NotAcquired> {
-        let key = options.first_key();
-        let was_hidden = self.queue.may_hide_result(&key);
-        if was_hidden {
-            self.look_for_result(options).await?;
-        }
-        let turns = self.wait_for_turns(options, until).await;
-        let is_busy = matches!(&turns, Err(NotAcquired::Refused(error)) if error.is_busy());
-        if is_busy && !was_hidden && self.queue.may_hide_result(&key) {
-            self.look_for_result(options).await?;
-        }
-        turns
-    }
-
-    /// Asks the nodes once, as another process would. Only a stored result ends the call.
-    async fn look_for_result(&self, options: &LockOptions) -> Result<(), NotAcquired> {
-        let wanted = Wanted {
-            tokens: options.needs_token().into(),
-            lookup: options.lookup(),
-            origin: options.origin,
-            ..Wanted::new(&options.first_key(), options.ttl)
-        };
-        match self.quorum.acquire(&wanted, Strategy::AllAtOnce).await {
-            Err(done @ NotAcquired::Done(_)) => Err(done),
-            Ok(_) | Err(NotAcquired::Refused(_)) => Ok(()),
-        }
-    }
-
     /// Adds how long the call has waited.
     fn explain(&self, error: LockError, elapsed: Duration) -> LockError {
         let counters = &self.quorum.counters;
@@ -250,6 +144,128 @@ impl Acquirer {
                 }
                 error
             }
+        }
+    }
+}
+
+/// A call that asks for its lock.
+#[derive(Clone, Copy)]
+struct Wish<'a> {
+    acquirer: &'a Acquirer,
+    options: &'a LockOptions,
+    metrics: &'a CallMetrics,
+    until: Until,
+}
+
+impl Wish<'_> {
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an `async fn` would keep the wish twice"
+    )]
+    fn acquire(self, attempts: &mut u32) -> impl Future<Output = Result<Grants, NotAcquired>> {
+        async move {
+            if let Some(permits) = self.options.permits {
+                return Ok([Box::pin(self.permit(permits, attempts)).await?].into());
+            }
+            let turns = {
+                let mut next: PerKey<NextTurn> = match (&self.options.remember, &*self.options.keys)
+                {
+                    (Some(_), _) => Box::pin(self.turns_unless_stored()).await?,
+                    // Most calls have one key, and their future needs no room for earlier turns.
+                    (None, [key]) => [self.wait_for_turn(key, &[]).await?].into(),
+                    (None, _) => Box::pin(self.wait_for_turns()).await?,
+                };
+                if let [only] = &mut *next
+                    && let Some(grant) = only.grant.take()
+                    && let Some(grant) = handover::take_over(grant, self.options.needs())
+                {
+                    if !self.acquirer.quorum.lifecycle.admits(self.options.origin) {
+                        return Err(LockError::shutting_down(&grant.key).into());
+                    }
+                    self.count_handover();
+                    let turns = next.into_iter().map(|next| next.turn);
+                    return Ok(turns.zip([grant]).collect());
+                }
+                next.into_iter().map(|next| next.turn).collect()
+            };
+            // Boxed, because most calls that wait are in the queue, and do not need this state.
+            Box::pin(wait::until_held(self, Locks::new(self, turns), attempts)).await
+        }
+    }
+
+    fn count_handover(&self) {
+        self.acquirer.quorum.counters.handed_over.add();
+        self.metrics.handed_over();
+    }
+
+    /// An attempt that begins after this time is the last one.
+    fn deadline(&self) -> Option<Instant> {
+        match self.until {
+            Until::FirstAttempt => Some(Instant::now()),
+            Until::Deadline(at) => Some(at.into()),
+            Until::Forever => None,
+        }
+    }
+
+    /// Waits in the queue of each key, in the same order as all other callers.
+    async fn wait_for_turns(&self) -> Result<PerKey<NextTurn>, NotAcquired> {
+        let mut turns: PerKey<NextTurn> = PerKey::with_capacity(self.options.keys.len());
+        for key in &self.options.keys {
+            let turn = self.wait_for_turn(key, &turns).await?;
+            turns.push(turn);
+        }
+        Ok(turns)
+    }
+
+    /// `earlier`: the turns that the caller has for its other keys.
+    async fn wait_for_turn(
+        &self,
+        key: &LockKey,
+        earlier: &[NextTurn],
+    ) -> Result<NextTurn, NotAcquired> {
+        let (queue, now) = (&self.acquirer.queue, self.acquirer.quorum.runtime.now());
+        let place = match queue.join(key, self.options.needs(), self.until, now) {
+            Ok(turn) => return Ok(NextTurn { grant: None, turn }),
+            Err(place) => place?,
+        };
+        let record_wait = |later| {
+            for earlier in earlier {
+                earlier.turn.record_wait(later, now);
+            }
+        };
+        record_wait(Some(key));
+        let turn = long_wait::turn(place, self.options, self.until, now).await?;
+        record_wait(None);
+        Ok(turn)
+    }
+
+    /// The same for `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
+    async fn turns_unless_stored(&self) -> Result<PerKey<NextTurn>, NotAcquired> {
+        let (queue, key) = (&self.acquirer.queue, self.options.first_key());
+        let was_hidden = queue.may_hide_result(&key);
+        if was_hidden {
+            self.look_for_result().await?;
+        }
+        let turns = self.wait_for_turns().await;
+        let is_busy = matches!(&turns, Err(NotAcquired::Refused(error)) if error.is_busy());
+        if is_busy && !was_hidden && queue.may_hide_result(&key) {
+            self.look_for_result().await?;
+        }
+        turns
+    }
+
+    /// Asks the nodes once, as another process would. Only a stored result ends the call.
+    async fn look_for_result(&self) -> Result<(), NotAcquired> {
+        let (quorum, options) = (&self.acquirer.quorum, self.options);
+        let wanted = Wanted {
+            tokens: options.needs_token().into(),
+            lookup: options.lookup(),
+            origin: options.origin,
+            ..Wanted::new(&options.first_key(), options.ttl)
+        };
+        match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+            Err(done @ NotAcquired::Done(_)) => Err(done),
+            Ok(_) | Err(NotAcquired::Refused(_)) => Ok(()),
         }
     }
 }

@@ -7,18 +7,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, select_all};
-use tokio::time::{Instant, sleep, sleep_until};
+use futures_util::future::{Either, select};
+use tokio::time::{Instant, sleep};
 
-use super::release_watch::{POLL, WATCHED_POLL, new_waiter};
-use super::{Acquirer, long_wait, new_queue};
+use super::release_watch::{ReleaseWatch, new_waiter};
+use super::wait::{Asking, Attempted, until_held};
+use super::{Wish, long_wait, new_queue};
 use crate::error::LockError;
-use crate::local_queue::{PermitSet, Turn, Until};
+use crate::local_queue::{PermitSet, Turn};
 use crate::node::{PermitKeys, WaiterId};
-use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Strategy, Vacancies, Wanted};
-use crate::telemetry::CallMetrics;
-use crate::util::time::{Backoff, between};
 
 /// How often other processes may take a free permit first, before the lock counts as busy.
 const MOST_RACES: usize = 32;
@@ -35,70 +33,64 @@ const AFTER_THE_NEXT: Duration = Duration::from_millis(1);
 
 type Held = (Turn, Grant);
 
-impl Acquirer {
-    pub(super) async fn acquire_permit(
-        &self,
-        options: &LockOptions,
-        permits: u16,
-        until: Until,
-        metrics: &CallMetrics,
-        attempts: &mut u32,
-    ) -> Result<Held, NotAcquired> {
-        let (key, quorum) = (options.first_key(), &self.quorum);
-        let caller = self.sets.enter(&key, permits, || new_queue(quorum));
+impl Wish<'_> {
+    pub(super) async fn permit(self, permits: u16, count: &mut u32) -> Result<Held, NotAcquired> {
+        let (key, quorum, origin) = (
+            self.options.first_key(),
+            &self.acquirer.quorum,
+            self.options.origin,
+        );
+        let caller = self
+            .acquirer
+            .sets
+            .enter(&key, permits, || new_queue(quorum));
         let first = async {
             let mut number = None;
-            let first = self
-                .first_in(&caller.0, &mut number, options, until)
-                .await?;
+            let first = self.first_in(&caller.0, &mut number).await?;
             let search = Search {
-                acquirer: self,
-                options,
+                wish: self,
                 set: &caller.0,
                 permits,
                 keys: PermitKeys::of(key.prefixed(&quorum.prefix)),
+                number,
                 first: Some(first),
                 may_leave: true,
                 waiter: None,
                 is_next: true,
                 last: None,
             };
-            Box::pin(search.run(number, until, metrics, attempts)).await
+            Box::pin(until_held(self, search, count)).await
         };
-        match select(pin!(quorum.lifecycle.refuses(options.origin)), pin!(first)).await {
-            Either::Right((held, _)) if quorum.lifecycle.admits(options.origin) => held,
+        match select(pin!(quorum.lifecycle.refuses(origin)), pin!(first)).await {
+            Either::Right((held, _)) if quorum.lifecycle.admits(origin) => held,
             _ => Err(LockError::shutting_down(&key).into()),
         }
     }
 
     /// Waits until the caller is the first one in the queue.
     async fn first_in(
-        &self,
+        self,
         set: &PermitSet,
         number: &mut Option<u64>,
-        options: &LockOptions,
-        until: Until,
     ) -> Result<Turn, NotAcquired> {
-        let now = self.quorum.runtime.now();
-        let place =
-            match set
-                .queue
-                .join_as(number, &options.first_key(), options.needs(), until, now)
-            {
-                Ok(first) => return Ok(first),
-                Err(place) => place?,
-            };
+        let Self { options, until, .. } = self;
+        let (key, now) = (options.first_key(), self.acquirer.quorum.runtime.now());
+        let place = match set.queue.join_as(number, &key, options.needs(), until, now) {
+            Ok(first) => return Ok(first),
+            Err(place) => place?,
+        };
         Ok(long_wait::turn(place, options, until, now).await?.turn)
     }
 }
 
 /// The work of the first caller in the queue.
 struct Search<'a> {
-    acquirer: &'a Acquirer,
-    options: &'a LockOptions,
+    wish: Wish<'a>,
     set: &'a Arc<PermitSet>,
     permits: u16,
     keys: PermitKeys,
+    /// Its place in the queue, if it has to come back.
+    number: Option<u64>,
     /// `None`: it asks for one of many free permits, and has let the next caller do the same.
     first: Option<Turn>,
     /// It has not lost a permit to another process yet.
@@ -111,74 +103,87 @@ struct Search<'a> {
     last: Option<Vacancies>,
 }
 
-impl Search<'_> {
-    async fn run(
-        mut self,
-        mut number: Option<u64>,
-        until: Until,
-        metrics: &CallMetrics,
-        attempts: &mut u32,
-    ) -> Result<Held, NotAcquired> {
-        let deadline = match until {
-            Until::FirstAttempt => Some(Instant::now()),
-            Until::Deadline(at) => Some(at.into()),
-            Until::Forever => None,
-        };
-        let mut polls = Backoff::new(POLL.0, POLL.1);
-        loop {
-            if let Some(held) = self.take_offer(metrics) {
-                return Ok(held);
-            }
-            let is_last = deadline.is_some_and(|at| at <= Instant::now());
-            let began = Instant::now();
-            *attempts = attempts.saturating_add(1);
-            let error = match self.attempt().await {
-                Ok(held) => return Ok(held),
-                Err(error) => error,
-            };
-            let Some(first) = &self.first else {
-                if is_last && !error.is_busy() {
-                    return Err(error.into());
-                }
-                let first = self
-                    .acquirer
-                    .first_in(self.set, &mut number, self.options, until);
-                (self.first, self.may_leave) = (Some(first.await?), false);
-                continue;
-            };
-            if let Some(held) = self.take_offer(metrics) {
-                return Ok(held);
-            }
-            first.record_failure(&error);
-            if is_last {
-                return Err(error.into());
-            }
-            if error.is_busy() && self.waiter.is_none() {
-                // The next survey makes the nodes report changes.
-                self.waiter = Some(new_waiter());
-                continue;
-            }
-            self.pause(began, polls.next(), deadline).await;
+impl Asking for Search<'_> {
+    type Held = Held;
+
+    async fn queue(&mut self) -> Result<(), NotAcquired> {
+        if self.first.is_none() {
+            self.first = Some(self.wish.first_in(self.set, &mut self.number).await?);
+            self.may_leave = false;
         }
+        Ok(())
     }
 
-    fn take_offer(&self, metrics: &CallMetrics) -> Option<Held> {
-        let quorum = &self.acquirer.quorum;
-        let held = self
-            .set
-            .take_offer(self.options.needs(), quorum.runtime.now())?;
-        quorum.counters.handed_over.add();
-        metrics.handed_over();
+    async fn attempt(
+        &mut self,
+        watch: &mut ReleaseWatch,
+        is_last: bool,
+        count: &mut u32,
+    ) -> Result<Attempted<Held>, NotAcquired> {
+        if let Some(held) = self.take_offer() {
+            return Ok(Attempted::Held(held));
+        }
+        let began = Instant::now();
+        *count = count.saturating_add(1);
+        let error = match self.search().await {
+            Ok(held) => return Ok(Attempted::Held(held)),
+            Err(error) => error,
+        };
+        let Some(first) = &self.first else {
+            let is_final = is_last && !error.is_busy();
+            return if is_final {
+                Err(error.into())
+            } else {
+                Ok(Attempted::Again)
+            };
+        };
+        if let Some(held) = self.take_offer() {
+            return Ok(Attempted::Held(held));
+        }
+        first.record_failure(&error);
+        if !is_last && error.is_busy() && self.waiter.is_none() {
+            // The next survey makes the nodes report changes.
+            self.waiter = Some(new_waiter());
+            return Ok(Attempted::Again);
+        }
+        let (head_start, each) = if self.is_next {
+            (Duration::ZERO, SURVEY_PAUSE.0)
+        } else {
+            (AFTER_THE_NEXT, SURVEY_PAUSE.1)
+        };
+        watch.watch_permits(
+            self.last.take(),
+            head_start,
+            began + each * self.permits.into(),
+        );
+        Ok(Attempted::Failed(error))
+    }
+
+    async fn local_change(&self, is_watched: bool) {
+        let offered = pin!(self.set.offered.notified());
+        // If the nodes report releases, this process learns of its own ones together with the others.
+        if is_watched {
+            offered.await;
+        } else {
+            select(pin!(self.set.released.notified()), offered).await;
+        }
+    }
+}
+
+impl Search<'_> {
+    fn take_offer(&self) -> Option<Held> {
+        let now = self.wish.acquirer.quorum.runtime.now();
+        let held = self.set.take_offer(self.wish.options.needs(), now)?;
+        self.wish.count_handover();
         Some(held)
     }
 
-    async fn attempt(&mut self) -> Result<Held, LockError> {
-        let (quorum, key) = (&self.acquirer.quorum, self.options.first_key());
+    async fn search(&mut self) -> Result<Held, LockError> {
+        let (quorum, key) = (&self.wish.acquirer.quorum, self.wish.options.first_key());
         let mut wanted = Wanted {
-            origin: self.options.origin,
-            ..Wanted::new(&key, self.options.ttl)
+            origin: self.wish.options.origin,
+            ..Wanted::new(&key, self.wish.options.ttl)
         };
-        self.last = None;
         let others_wait = self.first.as_ref().and_then(Turn::next_needs).is_some();
         let mut earlier = quorum.background.on_its_way(&key);
         let mut choice = self.set.guess(others_wait);
@@ -218,7 +223,7 @@ impl Search<'_> {
     }
 
     async fn survey(&mut self, wanted: &Wanted) -> Result<Vacancies, LockError> {
-        let quorum = &self.acquirer.quorum;
+        let quorum = &self.wish.acquirer.quorum;
         let keys = (0..self.permits)
             .map(|index| self.keys.key(index))
             .collect();
@@ -235,38 +240,5 @@ impl Search<'_> {
         };
         self.is_next = watched.is_none_or(|watched| watched.is_next);
         found
-    }
-
-    /// Waits until a permit may be free: one was released here or elsewhere, or has expired.
-    async fn pause(&self, surveyed: Instant, poll: Duration, deadline: Option<Instant>) {
-        let watches = self.last.as_ref().map_or(&[][..], |last| &last.watches);
-        let poll = match watches {
-            [] => poll,
-            _ => between(WATCHED_POLL.0, WATCHED_POLL.1),
-        };
-        let first_end = self.last.as_ref().and_then(|last| last.first_end);
-        let pause = first_end.map_or(poll, |end| poll.min(end + Duration::from_millis(1)));
-        let each = if self.is_next {
-            SURVEY_PAUSE.0
-        } else {
-            SURVEY_PAUSE.1
-        };
-        let soonest = surveyed + each * self.permits.into();
-        let again = (Instant::now() + pause).max(soonest);
-        let time = pin!(sleep_until(deadline.map_or(again, |end| again.min(end))));
-        let reported = pin!(async {
-            // If the nodes report releases, this process learns of its own ones together with the others.
-            if watches.is_empty() {
-                return self.set.released.notified().await;
-            }
-            select_all(watches.iter().map(|watch| Box::pin(watch.changed()))).await;
-            if !self.is_next {
-                sleep(AFTER_THE_NEXT).await;
-            }
-            if Instant::now() < soonest {
-                sleep_until(soonest).await;
-            }
-        });
-        select(select(time, reported), pin!(self.set.offered.notified())).await;
     }
 }

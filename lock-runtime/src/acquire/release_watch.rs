@@ -3,20 +3,19 @@
 use std::future::pending;
 use std::time::{Duration, SystemTime};
 
-use tokio::time::{Instant, sleep};
+use futures_util::future::select_all;
+use tokio::time::{Instant, sleep_until};
 
 use crate::key::LockKey;
 use crate::node::{WaiterId, Watch};
-use crate::quorum::Quorum;
+use crate::quorum::{Quorum, Vacancies};
 use crate::util::time::{Backoff, between, random};
 
 /// The pause between two attempts if no node reports the release.
-pub(super) const POLL: (Duration, Duration) =
-    (Duration::from_millis(5), Duration::from_millis(250));
+const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
 
 /// The same if a node reports it. A report may be lost.
-pub(super) const WATCHED_POLL: (Duration, Duration) =
-    (Duration::from_millis(125), Duration::from_millis(250));
+const WATCHED_POLL: (Duration, Duration) = (Duration::from_millis(125), Duration::from_millis(250));
 
 /// After a release, the process that has waited longest asks first, and the others after this time. A process that has
 /// just had the lock waits even longer.
@@ -30,9 +29,13 @@ const AT_ONCE: u32 = 3;
 pub(super) struct ReleaseWatch {
     /// Set when the first attempt has failed.
     waiter: Option<WaiterId>,
-    /// No other process has waited longer.
-    is_next: bool,
-    watch: Option<Watch>,
+    /// Other processes may ask at the same moment, because the lock was just released.
+    pub(super) others_ask: bool,
+    watches: Vec<Watch>,
+    /// How long it lets the process that has waited longest go first.
+    head_start: Duration,
+    /// No attempt is made before this time.
+    soonest: Option<Instant>,
     /// When the holder's lease ends, as far as is known.
     expires: Option<Instant>,
     /// The lock was released after the last attempt.
@@ -48,8 +51,10 @@ impl ReleaseWatch {
     pub(super) fn new() -> Self {
         Self {
             waiter: None,
-            is_next: true,
-            watch: None,
+            others_ask: false,
+            watches: Vec::new(),
+            head_start: Duration::ZERO,
+            soonest: None,
             expires: None,
             is_free: false,
             times_free: 0,
@@ -65,7 +70,12 @@ impl ReleaseWatch {
         let now = Instant::now();
         let waiter = self.waiter.get_or_insert_with(new_waiter);
         let watched = quorum.watch(key, waiter).await;
-        self.is_next = watched.as_ref().is_none_or(|watched| watched.is_next);
+        let is_next = watched.as_ref().is_none_or(|watched| watched.is_next);
+        self.head_start = if is_next {
+            Duration::ZERO
+        } else {
+            AFTER_THE_NEXT
+        };
         let holder = watched.as_ref().map(|watched| &watched.holder);
         self.was_split |= had_votes;
         self.times_free = match holder {
@@ -78,7 +88,24 @@ impl ReleaseWatch {
             .and_then(|holder| holder.remaining);
         self.expires = left.and_then(|left| now.checked_add(left));
         let watch = watched.and_then(|watched| watched.watch);
-        self.watch = watch.filter(|_| !had_votes && self.times_free <= AT_ONCE);
+        self.watches = Vec::from_iter(watch.filter(|_| !had_votes && self.times_free <= AT_ONCE));
+    }
+
+    /// Watches the permits of a lock after a survey that has found none. `None`: the survey has failed.
+    pub(super) fn watch_permits(
+        &mut self,
+        found: Option<Vacancies>,
+        head_start: Duration,
+        soonest: Instant,
+    ) {
+        let first_end = found.as_ref().and_then(|found| found.first_end);
+        self.expires = first_end.and_then(|end| Instant::now().checked_add(end));
+        self.watches = found.map(|found| found.watches).unwrap_or_default();
+        (self.head_start, self.soonest) = (head_start, Some(soonest));
+    }
+
+    pub(super) fn is_watching(&self) -> bool {
+        !self.watches.is_empty()
     }
 
     /// How long the holder's lease lasts, as far as is known.
@@ -93,32 +120,36 @@ impl ReleaseWatch {
         if std::mem::take(&mut self.is_free) {
             return now;
         }
-        let pause = match self.watch {
-            Some(_) => between(WATCHED_POLL.0, WATCHED_POLL.1),
-            None => self.polls.next(),
+        let pause = if self.is_watching() {
+            between(WATCHED_POLL.0, WATCHED_POLL.1)
+        } else {
+            self.polls.next()
         };
         let poll = now.checked_add(pause).unwrap_or(now);
-        match self.expires {
+        let again = match self.expires {
             // A server reports an expiry when it deletes the key, which may take many seconds. A node forgets a key in
             // the millisecond after its end.
-            Some(expires) if now < expires => {
+            Some(expires) if now < expires || self.soonest.is_some() => {
                 let gone = expires.checked_add(Duration::from_millis(1));
                 poll.min(gone.unwrap_or(expires))
             }
             _ => poll,
-        }
+        };
+        self.soonest.map_or(again, |soonest| again.max(soonest))
     }
 
     /// Waits for a release, if a node reports it.
     pub(super) async fn released(&mut self) {
-        match &self.watch {
-            Some(watch) => watch.changed().await,
-            None => pending().await,
+        if !self.is_watching() {
+            return pending().await;
         }
+        select_all(self.watches.iter().map(|watch| Box::pin(watch.changed()))).await;
         // The next holder has another lease.
         self.expires = None;
-        if !self.is_next {
-            sleep(AFTER_THE_NEXT).await;
+        let now = Instant::now();
+        let again = self.soonest.unwrap_or(now).max(now + self.head_start);
+        if now < again {
+            sleep_until(again).await;
         }
     }
 }
@@ -141,16 +172,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_process_that_has_waited_longest_asks_first() {
-        for (is_next, pause) in [(true, Duration::ZERO), (false, AFTER_THE_NEXT)] {
+        for pause in [Duration::ZERO, AFTER_THE_NEXT] {
             let watches: Arc<Watches> = Arc::default();
             let mut release = ReleaseWatch::new();
-            release.watch = Some(watches.watch(&"k".into()));
-            release.is_next = is_next;
+            release.watches = vec![watches.watch(&"k".into())];
+            release.head_start = pause;
             assert!(release.released().now_or_never().is_none());
             watches.changed("k");
             let began = Instant::now();
             release.released().await;
-            assert_eq!(began.elapsed(), pause, "{is_next}");
+            assert_eq!(began.elapsed(), pause);
         }
     }
 }

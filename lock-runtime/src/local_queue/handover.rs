@@ -86,13 +86,15 @@ pub(crate) fn release(turn: Turn, grant: Grant) -> Release {
     let quorum = Arc::clone(&grant.quorum);
     let release = grant.release();
     if quorum.other_processes.wait_for(turn.key()) {
-        let turn = match &turn.slot {
-            Some(slot) => slot.set.stand_back(),
+        // A set of permits exists only while it is used.
+        let set = turn.slot.as_ref().map(|slot| Arc::clone(&slot.set));
+        let turn = match &set {
+            Some(set) => set.stand_back(),
             None => Some(turn),
         };
         quorum.runtime.spawn(async move {
             sleep(STAND_BACK).await;
-            drop(turn);
+            drop((turn, set));
         });
     }
     release

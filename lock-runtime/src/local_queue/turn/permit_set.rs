@@ -182,7 +182,7 @@ impl PermitSet {
     }
 
     /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
-    pub(in crate::local_queue) fn stand_back(self: &Arc<Self>) -> Option<Turn> {
+    pub(in crate::local_queue) fn stand_back(&self) -> Option<Turn> {
         let needs = Needs {
             ttl: Duration::ZERO,
             fenced: false,
@@ -193,15 +193,7 @@ impl PermitSet {
         let joined = self
             .queue
             .join(&self.key, needs, Until::Forever, Instant::now());
-        let mut first = joined.ok()?;
-        // It keeps the set, but no permit of the lock.
-        let (set, index) = (Arc::clone(self), self.permits);
-        first.slot = Some(Box::new(Slot {
-            set,
-            index,
-            is_held: false,
-        }));
-        Some(first)
+        joined.ok()
     }
 }
 
