@@ -69,7 +69,7 @@ pub(crate) fn attribute(arguments: &TokenStream, item: &TokenStream) -> TokenStr
 //             });
 //             guard.run(body).await
 //         });
-//         guard.finish().await;
+//         guard.finish(outcome.0.is_ok()).await;
 //         return match outcome.0 {
 //             Ok(value) => value,
 //             Err(error) => <Result<u64, Failure> as FromLockError>::from_lock_error(error),

@@ -73,6 +73,8 @@ pub use admin::{
     StoredResult,
 };
 pub use call::{Finish, assert_held};
+#[cfg(feature = "remember")]
+pub use call::{Remember, Remembered, Stop};
 pub use config::{LockManagerBuilder, NodeSpec, memory};
 #[expect(deprecated)]
 pub use deprecated::{Holding, Shutdown, Verdict};
@@ -91,8 +93,6 @@ pub use node::redis::credentials::Credentials;
 pub use node::redis::tls::Tls;
 pub use options::OnLost;
 pub use quorum::Tick;
-#[cfg(feature = "remember")]
-pub use remember::{Remember, Remembered, Stop};
 pub use telemetry::Stats;
 #[cfg(feature = "metrics")]
 pub use telemetry::buckets;
@@ -117,8 +117,6 @@ mod manager;
 mod node;
 mod options;
 mod quorum;
-#[cfg(feature = "remember")]
-mod remember;
 mod runtime;
 #[cfg(test)]
 mod simulation;
@@ -147,6 +145,8 @@ pub mod __private {
     pub use ::std::format;
     pub use ::std::time::Duration;
 
+    pub use crate::call::outcome::table::table;
+    pub use crate::call::outcome::{Begun, Nodes, Ran};
     pub use crate::call::{
         ErrorText, Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease,
     };

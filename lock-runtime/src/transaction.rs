@@ -12,12 +12,8 @@
 //! answer is as durable as a new commit. Otherwise, the body runs in a transaction. The last statement of that transaction replaces the
 //! owner, but only if it is still that of the call. So the last claim wins, and no clock decides.
 
-pub use crate::database::request::TransactionRequest;
+pub use crate::call::TransactionRequest;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
 pub use crate::database::sqlx::{Unprepared, unprepared};
 pub use crate::database::table::{CREATE_TABLE, create_table};
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session};
-
-#[doc(hidden)]
-#[cfg(feature = "remember")]
-pub use crate::database::remembered::Begun;

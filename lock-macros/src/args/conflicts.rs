@@ -114,13 +114,20 @@ fn cron_with(seen: &[Ident]) -> Option<Error> {
 fn remember_with(seen: &[Ident]) -> Option<Error> {
     seen.iter().find(|name| *name == "remember")?;
     seen.iter().find_map(|name| {
-let problem = match name.to_string().as_str() {
-"keys" => "`remember` works with one key: use `key` for the request, and lock the others with a second attribute below this one",
-"every" | "tick" | "cron" => "a job stores no result: remove `remember`, or remove the schedule and put the period into the key",
-"hold_at_least" => "`remember` already keeps the function from running again: remove `hold_at_least`",
-_ => return None, };
-Some(Error::new(name.span(), problem)) })
+        let problem = match name.to_string().as_str() {
+            "keys" => RESULT_WITH_KEYS,
+            "every" | "tick" | "cron" => RESULT_OF_JOB,
+            "hold_at_least" => RESULT_WITH_HOLD,
+            _ => return None,
+        };
+        Some(Error::new(name.span(), problem))
+    })
 }
+
+const RESULT_WITH_KEYS: &str = "`remember` works with one key: use `key` for the request, and lock the others with a second attribute below this one";
+const RESULT_OF_JOB: &str = "a job stores no result: remove `remember`, or remove the schedule and put the period into the key";
+const RESULT_WITH_HOLD: &str =
+    "`remember` already keeps the function from running again: remove `hold_at_least`";
 
 fn permits_with(options: &Options, seen: &[Ident]) -> Option<Error> {
     seen.iter().find(|name| *name == "permits")?;

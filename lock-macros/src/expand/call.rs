@@ -20,55 +20,53 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     /// Returns the statements that leave the function, unless the body has to run.
     pub(super) fn acquire(&self, not_acquired: &TokenStream) -> TokenStream {
-        let krate = self.krate;
-        if let Some(database) = &self.options.database {
-            return self.begin(database, not_acquired);
-        }
-        if self.options.remember.is_some() {
-            let stored = self.stored();
-            let codec = self.output.codec(krate);
-            return quote_spanned! {Span::mixed_site()=>
-                let __lock_codec = #codec;
-                match __lock_guard.recall(&__lock_codec).await {
-                    #krate::__private::Ok(#krate::__private::None) => {}
-                    #krate::__private::Ok(#krate::__private::Some(__lock_value)) => return #krate::__private::Ok(#stored),
-                    #krate::__private::Err(__lock_error) => return #not_acquired,
+        let (mixed, krate) = (Span::mixed_site(), self.krate);
+        if !self.stores() {
+            return quote_spanned! {mixed=>
+                if let #krate::__private::Err(__lock_error) = __lock_guard.acquire().await {
+                    return #not_acquired;
                 }
             };
         }
-        quote_spanned! {Span::mixed_site()=>
-            if let #krate::__private::Err(__lock_error) = __lock_guard.acquire().await {
-                return #not_acquired;
-            }
+        let (codec, replayed) = if self.options.remember.is_some() {
+            let stored = self.stored();
+            (
+                self.output.codec(krate),
+                quote_spanned!(mixed=> return #krate::__private::Ok(#stored)),
+            )
+        } else {
+            (
+                quote_spanned!(mixed=> ()),
+                quote_spanned!(mixed=> match __lock_value {}),
+            )
+        };
+        let outcome = self.options.database.as_ref().map_or_else(
+            || quote_spanned!(mixed=> #krate::__private::Nodes),
+            |database| self.table(database),
+        );
+        quote_spanned! {mixed=>
+            let __lock_codec = #codec;
+            let (__lock_store, __lock_connection) = match __lock_guard.begin(#outcome, &__lock_codec).await {
+                #krate::__private::Ok(#krate::__private::Begun::Open(__lock_open)) => __lock_open,
+                #krate::__private::Ok(#krate::__private::Begun::Replayed(__lock_value)) => #replayed,
+                #krate::__private::Err(__lock_error) => return #not_acquired,
+            };
         }
     }
 
-    /// The same for a transaction. They declare `__lock_transaction` and `__lock_connection`.
-    fn begin(&self, database: &Expr, not_acquired: &TokenStream) -> TokenStream {
+    /// Whether a success is stored as a result or as a commit.
+    fn stores(&self) -> bool {
+        self.options.remember.is_some() || self.options.database.is_some()
+    }
+
+    fn table(&self, database: &Expr) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
         let database = quote_spanned!(generated_at(database.span())=> &(#database));
         let isolation = self.options.isolation.as_ref().map_or_else(
             || quote_spanned!(mixed=> #krate::__private::None),
             |level| quote_spanned!(mixed=> #krate::__private::Some(#krate::transaction::Isolation::#level)),
         );
-        if self.options.remember.is_none() {
-            return quote_spanned! {mixed=>
-                let __lock_codec = ();
-                let (__lock_transaction, __lock_connection) = match __lock_guard.begin(#database, #isolation).await {
-                    #krate::__private::Ok(__lock_open) => __lock_open,
-                    #krate::__private::Err(__lock_error) => return #not_acquired,
-                };
-            };
-        }
-        let (codec, stored) = (self.output.codec(krate), self.stored());
-        quote_spanned! {mixed=>
-            let __lock_codec = #codec;
-            let (__lock_transaction, __lock_connection) = match __lock_guard.recall_or_begin(&__lock_codec, #database, #isolation).await {
-                #krate::__private::Ok(#krate::transaction::Begun::Open(__lock_open)) => __lock_open,
-                #krate::__private::Ok(#krate::transaction::Begun::Stored(__lock_value)) => return #krate::__private::Ok(#stored),
-                #krate::__private::Err(__lock_error) => return #not_acquired,
-            };
-        }
+        quote_spanned!(mixed=> #krate::__private::table(#database, #isolation))
     }
 
     /// Returns the answer for the stored value in `__lock_value`.
@@ -88,58 +86,42 @@ impl Call<'_> {
         body: &TokenStream,
     ) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
-        let (is_success, error_text) = (self.is_success(), self.error_text());
-        let plain = |outcome: TokenStream| {
-            self.options.on_replay.as_ref().map_or_else(
-                || quote_spanned!(mixed=> #krate::Remembered::plain(#outcome)),
-                |on_replay| quote_spanned!(mixed=> #krate::Remembered::replayed(#outcome, #on_replay)),
-            )
-        };
-        let has_transaction = self.options.transaction.is_some();
-        let whole = match (self.options.remember.is_some(), self.options.finishes()) {
-            (_, true) if has_transaction => Some(
-                quote_spanned!(mixed=> __lock_transaction.spawn(__lock_guard, __lock_body, __lock_codec, #error_text).await),
-            ),
-            (_, false) if has_transaction => Some(
-                quote_spanned!(mixed=> __lock_transaction.run(__lock_guard, __lock_body, __lock_codec).await),
-            ),
-            (true, true) => Some(plain(
-                quote_spanned!(mixed=> __lock_guard.spawn_and_store(__lock_body, __lock_codec, #error_text).await),
-            )),
-            (true, false) => Some(plain(
-                quote_spanned!(mixed=> __lock_guard.run_and_store(__lock_body, __lock_codec).await),
-            )),
-            (false, true) => Some(quote_spanned! {mixed=>
-                __lock_guard.spawn(
-                    __lock_body,
-                    |__lock_value| #is_success,
-                    |__lock_value| #krate::__private::Returned(__lock_value).error().map(#error_text),
-                ).await
-            }),
-            (false, false) => None,
-        };
-        if let Some(whole) = whole {
+        let is_success = self.is_success();
+        if !self.stores() && !self.options.finishes() {
+            let has_succeeded = if self.options.is_job() {
+                quote_spanned!(mixed=> #outcome.0.as_ref().is_ok_and(|__lock_value| #is_success))
+            } else {
+                quote_spanned!(mixed=> #outcome.0.is_ok())
+            };
             return quote_spanned! {mixed=>
-                #allow
-                let __lock_body = #body;
-                let #outcome = #krate::__private::KeptUntilReleased(#whole);
+                let #outcome = #krate::__private::KeptUntilReleased({
+                    #allow
+                    let __lock_body = #krate::__private::pin!(#body);
+                    __lock_guard.run(__lock_body).await
+                });
+                __lock_guard.finish(#has_succeeded).await;
             };
         }
-        let success = self.options.is_job().then(|| {
-            quote_spanned! {mixed=>
-                if let #krate::__private::Ok(__lock_value) = &#outcome.0 {
-                    __lock_guard.ended(#is_success);
-                }
-            }
-        });
+        let arguments = if self.stores() {
+            quote_spanned!(mixed=> __lock_store, __lock_body, |__lock_value| #is_success, __lock_codec)
+        } else {
+            quote_spanned!(mixed=> #krate::__private::Nodes, __lock_body, |__lock_value| #is_success, ())
+        };
+        let ran = if self.options.finishes() {
+            let error_text = self.error_text();
+            let error_text = quote_spanned!(mixed=> |__lock_value| #krate::__private::Returned(__lock_value).error().map(#error_text));
+            quote_spanned!(mixed=> __lock_guard.spawn(#arguments, #error_text))
+        } else {
+            quote_spanned!(mixed=> __lock_guard.complete(#arguments))
+        };
+        let output = self.options.on_replay.as_ref().map_or_else(
+            || quote_spanned!(mixed=> #krate::__private::Ran::output(#ran.await)),
+            |on_replay| quote_spanned!(mixed=> #krate::__private::Ran::with_replay(#ran.await, #on_replay)),
+        );
         quote_spanned! {mixed=>
-            let #outcome = #krate::__private::KeptUntilReleased({
-                #allow
-                let __lock_body = #krate::__private::pin!(#body);
-                __lock_guard.run(__lock_body).await
-            });
-            #success
-            __lock_guard.finish().await;
+            #allow
+            let __lock_body = #body;
+            let #outcome = #krate::__private::KeptUntilReleased(#output);
         }
     }
 
@@ -159,6 +141,8 @@ impl Call<'_> {
         let value = quote_spanned!(mixed=> __lock_value);
         if self.options.is_job() {
             self.output.call(krate, ("JobResult", "is_success"), value)
+        } else if self.stores() {
+            quote_spanned!(mixed=> #krate::__private::core::result::Result::is_ok(#value))
         } else {
             quote_spanned!(mixed=> #krate::__private::Returned(#value).is_ok())
         }

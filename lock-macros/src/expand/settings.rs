@@ -96,7 +96,7 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
         .into_iter()
         .any(|tree| is_name(&tree, "__lock_guard"))
     {
-        let has_transaction = contains(body.clone(), "__lock_transaction");
+        let has_transaction = contains(body.clone(), "__lock_lent");
         set(
             "around_attribute",
             args.ttl.span(),

@@ -1,65 +1,48 @@
-//! Runs a function under a lock, for the attribute and for [`LockRequest::run`].
+//! The steps of a call, for the attribute and for the calls by hand. This file has their order, from top to bottom:
+//!
+//! 1. [Acquire](acquire) the lock. The nodes may answer that the work is done.
+//! 2. Ask the [`Outcome`] whether the work is done.
+//! 3. Run the [body], if needed in a [task].
+//! 4. Let the [`Store`] store a success.
+//! 5. [Report](report) the end, and release the lock.
 
+mod acquire;
+mod body;
 mod by_hand;
 mod failure;
 pub(crate) mod fallback;
 #[cfg(feature = "axum")]
 mod http;
 pub(crate) mod outcome;
+mod report;
+mod shared_keys;
 mod task;
 
-use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, ready};
 
-use crate::error::{LockError, Redacted};
-use crate::jobs::call;
-use crate::lease::current::{self, Running};
-use crate::lease::{Lease, LeaseInner};
+use futures_util::future::join;
+use futures_util::{FutureExt, TryFutureExt};
+use tokio::runtime::Handle;
+
+use crate::error::LockError;
+use crate::jobs;
+use crate::lease::current::Running;
+use crate::lease::{Chosen, Lease};
 use crate::manager::LockRequest;
-use crate::options::LockOptions;
-use crate::quorum::NotAcquired;
-use crate::quorum::expiry::End;
-use crate::telemetry::{CALL_LINES, CallSpan, Cancellation};
+use crate::node::Content;
+use crate::telemetry::CallSpan;
 
+use body::{Guarded, Run};
+use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Value};
+
+pub use body::{assert_held, running_lease};
+pub use by_hand::Finish;
+#[cfg(feature = "remember")]
+pub use by_hand::remember::{Remember, Remembered, Stop};
+pub use by_hand::transaction::TransactionRequest;
 pub use failure::{ErrorText, Returned};
-pub use task::Finish;
-
-/// Panics if this code does not run under a lock. Use it in functions that must never be called without one.
-///
-/// It must be called in the body of a function under `#[distributed_lock]`, in the closure of [`LockRequest::run`], or
-/// in a future that they await. A spawned task does not count, because it can outlive the lock. A [`Lease`] that was
-/// acquired by hand does not count either.
-///
-/// # Panics
-///
-/// If no lock is held.
-///
-/// ```
-/// use std::time::Duration;
-/// use lock_runtime::{LockManager, assert_held};
-///
-/// async fn write_balance() {
-///     assert_held();
-///     // …
-/// }
-///
-/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
-/// let locks = LockManager::in_memory();
-/// locks.lock("account:1").ttl(Duration::from_secs(8)).run(|_| write_balance()).await?;
-/// # Ok(()) }
-/// ```
-#[track_caller]
-pub fn assert_held() {
-    let held = current::find(|lease| !lease.is_lost());
-    assert!(
-        held.is_some(),
-        "this code must only run under a distributed lock, but no valid lock is held: call it in the body of a function under \
-         #[distributed_lock] or of LockRequest::run, not in a task that the body spawns"
-    );
-}
 
 /// The result of a body while its lock is released. If it is not `Send`, the compiler names this type.
 #[derive(Debug)]
@@ -78,8 +61,8 @@ pub struct GuardedFuture<F>(pub F);
 pub struct Guard {
     /// Exists while a cancelled call drops its body. It is the first field, so it is dropped before the lease.
     cancelled: Option<Running>,
-    pub(crate) request: LockRequest,
-    pub(crate) lease: Option<Guarded>,
+    request: LockRequest,
+    lease: Option<Guarded>,
     /// The locks of the functions around a body that runs in a task of its own.
     #[allow(
         clippy::box_collection,
@@ -87,6 +70,18 @@ pub struct Guard {
     )]
     enclosing: Option<Box<Vec<Guarded>>>,
     span: CallSpan,
+}
+
+/// It is boxed, so that it is compiled once, in this crate. An `async fn` would be compiled again in every crate with a
+/// guarded function.
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
+
+/// How a body has ended.
+enum Ended {
+    Succeeded(Option<Json>),
+    Failed,
+    /// A statement of the body may still run, so nothing waits for a rollback.
+    Stopped,
 }
 
 #[doc(hidden)]
@@ -102,39 +97,114 @@ impl Guard {
         }
     }
 
-    /// Acquires the lock. The body is created after that, so that `on_busy` can use the parameters.
-    pub fn acquire(&mut self) -> impl Future<Output = Result<(), LockError>> + Send + Sync {
-        self.acquire_or(|error, options| error.into_error(&options.first_key()))
+    /// Steps 1 and 2. The body is created after them, so that `on_busy` can use the parameters.
+    pub fn begin<'a, O: Outcome + 'a, R: Replay>(
+        &'a mut self,
+        outcome: O,
+        replay: &'a R,
+    ) -> impl Future<Output = Result<Begun<O::Open, R::Value>, LockError>> + 'a {
+        Box::pin(self.acquire_and_find(outcome, replay))
     }
 
-    pub(crate) fn acquire_or<'a, E: 'a>(
-        &'a mut self,
-        explain: fn(NotAcquired, &LockOptions) -> E,
-    ) -> Pin<Box<dyn Future<Output = Result<(), E>> + Send + Sync + 'a>> {
-        let options = &self.request.options;
-        self.span = CallSpan::open(options.name, &options.keys);
-        Box::pin(async move {
-            let mut attempts = 0;
-            let lease = {
-                let how = self.request.options.is_job().then_some(call::ACQUIRE);
-                let mut acquiring = pin!(self.request.acquire_and_count(how, &mut attempts));
-                poll_fn(|context| {
-                    let _inside = self.span.enter();
-                    acquiring.as_mut().poll(context)
-                })
-                .await
-            };
-            let lease = lease.and_then(|lease| Ok(Guarded::new(lease)?));
-            let is_lost = matches!(lease, Err(NotAcquired::Refused(LockError::Lost { .. })));
-            self.span
-                .waited(NotAcquired::outcome(&lease), is_lost, attempts);
-            self.lease = Some(lease.map_err(|error| explain(error, &self.request.options))?);
-            Ok(())
+    async fn acquire_and_find<O: Outcome, R: Replay>(
+        &mut self,
+        outcome: O,
+        replay: &R,
+    ) -> Result<Begun<O::Open, R::Value>, LockError> {
+        self.request.options.has_transaction = O::HAS_TRANSACTION;
+        self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
+        let mut wait = acquire::Wait::default();
+        let not_run = 'not_run: {
+            {
+                let acquiring = pin!(acquire::lease(&self.request, &mut wait));
+                let lease = self.span.around(acquiring).await;
+                match lease.and_then(|lease| Ok(Guarded::new(lease)?)) {
+                    Ok(lease) => self.lease = Some(lease),
+                    Err(error) => break 'not_run NotRun::new(error, &self.request.options),
+                }
+            }
+            match outcome.find(self.held().inner()).await {
+                Ok(open) => {
+                    self.report_start(wait, None);
+                    return Ok(Begun::Open(open));
+                }
+                Err(not_run) => not_run,
+            }
+        };
+        self.report_start(wait, Some(&not_run));
+        if self.lease.is_some() {
+            if not_run.is_done() {
+                // The nodes get the record of a job, so the next call needs no database.
+                self.record(true, None);
+            }
+            // The process of the first call may have died between its commit and the deletion of its mark.
+            Box::pin(self.release(matches!(not_run, NotRun::Stored(_)))).await;
+        }
+        let replayed = not_run.replay(&self.request.options, replay);
+        self.report_replay(replayed.as_ref().err());
+        replayed.map(Begun::Replayed)
+    }
+
+    /// Steps 3 to 5 in a task. Dropping the future does not stop it.
+    pub fn spawn<S: Store, F, V>(
+        self,
+        store: S,
+        body: F,
+        is_success: fn(&F::Output) -> bool,
+        value: V,
+        error_text: fn(&F::Output) -> Option<String>,
+    ) -> impl Future<Output = Result<Ran<F::Output>, LockError>> + Send
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+        V: Value<F::Output> + Send + 'static,
+    {
+        self.in_task(
+            move |guard| guard.complete(store, body, is_success, value),
+            move |ran| is_success(&ran.output),
+            move |ran| error_text(&ran.output),
+        )
+    }
+
+    /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
+    pub async fn complete<S: Store, F: Future, V: Value<F::Output>>(
+        mut self,
+        store: S,
+        body: F,
+        is_success: fn(&F::Output) -> bool,
+        value: V,
+    ) -> Result<Ran<F::Output>, LockError> {
+        let mut output = {
+            let body = pin!(body);
+            self.run(body).await
+        };
+        let lease = self.held().shared();
+        let ended = match &output {
+            Ok(output) if !is_success(output) => Ended::Failed,
+            Ok(succeeded) => match S::COMMITS.then(|| lease.begin_commit()).flatten() {
+                None => Ended::Succeeded(value.write(succeeded, &lease)),
+                Some((lock, end)) => {
+                    output = Err(self.report_stop(lock, end));
+                    Ended::Stopped
+                }
+            },
+            Err(_) => Ended::Stopped,
+        };
+        // Neither a hang-up nor the loss of an enclosing lock may interrupt a commit.
+        let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
+        let chosen = if commits && !lease.options.finishes && Handle::try_current().is_ok() {
+            Box::pin(self.in_task(|guard| guard.end(store, ended), |_| true, |_| None)).await
+        } else {
+            Box::pin(self.end(store, ended)).await
+        }?;
+        // Our own value is better than an error, because the body has run.
+        let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));
+        Ok(Ran {
+            is_fresh: other.is_none(),
+            output: other.map_or(output, Ok)?,
         })
     }
 
-    /// Runs the body under the lock. It does not release the lock, because the body and the parameters are dropped
-    /// first.
+    /// Step 3. It does not release the lock, because the body and the parameters are dropped first.
     pub fn run<'a, F: Future>(&'a mut self, body: Pin<&'a mut F>) -> Run<'a, F> {
         Run {
             guard: self,
@@ -142,210 +212,82 @@ impl Guard {
         }
     }
 
-    /// The body has returned. If the job has succeeded, the release leaves its record. This is called in the same poll
-    /// in which the body has ended, so that no cancellation can come in between.
-    pub fn ended(&self, is_success: bool) {
-        if let Some(Guarded(lease)) = &self.lease {
-            if is_success {
-                lease.inner().succeed();
+    /// Steps 4 and 5. Returns the result of another run, if the nodes have chosen that one.
+    async fn end<S: Store>(
+        mut self,
+        store: S,
+        ended: Ended,
+    ) -> Result<Option<Arc<Content>>, LockError> {
+        let (lease, is_success) = (self.held().inner(), matches!(ended, Ended::Succeeded(_)));
+        let stored = match ended {
+            Ended::Succeeded(json) => store.store(lease, json).await,
+            Ended::Failed => {
+                store.undo(lease).await;
+                Ok(None)
             }
-            call::ended(lease.inner());
+            Ended::Stopped => {
+                drop(store);
+                Ok(None)
+            }
+        };
+        self.report_end(stored.as_ref().map(|_| is_success));
+        // Without a transaction, the mark stays until the nodes have confirmed the result.
+        let ends_doubt = S::COMMITS && is_success && stored.is_ok() && lease.has_asked_for_mark();
+        let chosen = stored.map(|result| self.record(is_success, result));
+        self.release(ends_doubt).await;
+        Ok(match chosen? {
+            Some(chosen) => chosen.await.ok(),
+            None => None,
+        })
+    }
+
+    /// Tells the lease what its release has to leave on the nodes.
+    fn record(&self, is_success: bool, result: Option<Content>) -> Option<Chosen> {
+        let lease = self.held().inner();
+        let chosen = is_success.then(|| lease.succeed(result));
+        jobs::call::ended(lease);
+        chosen.flatten()
+    }
+
+    /// Dropping the future does not stop the release.
+    async fn release(&mut self, deletes_marks: bool) {
+        let Some(Guarded(lease)) = &self.lease.take() else {
+            return;
+        };
+        let marks = deletes_marks.then(|| lease.inner().marks()).flatten();
+        let release = pin!(async {
+            // A function that this one has called may still run. Then its end releases the lock.
+            if lease.inner().functions.load(Ordering::Acquire) == 1 {
+                lease.finish().await;
+            }
+        });
+        let release = self.span.around(release);
+        match marks {
+            Some(marks) => drop(Box::pin(join(marks.delete(), release)).await),
+            None => release.await,
         }
     }
 
-    /// Releases the lock, if there was one. Dropping the future does not stop the release.
+    /// Steps 1 and 2 for a plain lock or a job. With [`run`](Self::run) and [`finish`](Self::finish), its body stays in place.
+    pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
+        Box::pin(self.acquire_and_find(Nodes, &()).map_ok(drop))
+    }
+
+    /// Steps 4 and 5 for such a call.
     #[must_use]
-    pub fn finish(mut self) -> Boxed<()> {
-        Box::pin(async move { self.release().await })
+    pub fn finish(self, is_success: bool) -> Boxed<'static, ()> {
+        let ended = if is_success {
+            Ended::Succeeded(None)
+        } else {
+            Ended::Failed
+        };
+        Box::pin(self.end(Nodes, ended).map(drop))
     }
 
-    pub(crate) async fn release(&mut self) {
-        // A function that this one has called may still run. Then its end releases the lock.
-        if let Some(Guarded(lease)) = &self.lease.take()
-            && lease.inner().functions.load(Ordering::Acquire) == 1
-        {
-            let mut end = pin!(lease.finish());
-            poll_fn(|context| {
-                let _inside = self.span.enter();
-                end.as_mut().poll(context)
-            })
-            .await;
-        }
-    }
-
-    /// Checks the lease before each poll of the body. So a process that was paused for too long does not run another
-    /// statement. The result marks the body as running.
-    fn enter(&self) -> Result<(Vec<Running>, Running), LockError> {
-        let enclosing = self
-            .enclosing
-            .as_deref()
-            .into_iter()
-            .flatten()
-            .map(|Guarded(lease)| lease);
-        let held = self.held().inner();
-        for lock in enclosing.clone().chain([self.held()]) {
-            if let Some(end) = held.is_stopped_by(lock.inner()) {
-                return Err(self.stopped(lock.inner(), end));
-            }
-        }
-        Ok((
-            enclosing.map(Running::enter).collect(),
-            Running::enter(self.held()),
-        ))
-    }
-
-    pub(crate) fn held(&self) -> &Arc<Lease> {
+    fn held(&self) -> &Arc<Lease> {
         let Some(Guarded(lease)) = &self.lease else {
             unreachable!("a body runs once its lock is held");
         };
         lease
-    }
-
-    /// Call this while the body is pending. It wakes the task when the lease is lost, or returns the error if it is.
-    fn watch(&self, cx: &mut Context<'_>) -> Poll<LockError> {
-        let Some(Guarded(lease)) = &self.lease else {
-            return Poll::Pending;
-        };
-        let lease = lease.inner();
-        // In this order, no loss can be missed.
-        lease.wake_at_end(cx);
-        match lease.is_stopped_by(lease) {
-            None => Poll::Pending,
-            Some(end) => Poll::Ready(self.stopped(lease, end)),
-        }
-    }
-
-    /// From now on, the locks around this call know that it may commit. Fails if one of them has stopped the call before.
-    pub(crate) fn begin_commit(&self) -> Result<(), LockError> {
-        let stopped = self.held().inner().begin_commit();
-        stopped.map_or(Ok(()), |(lock, end)| Err(self.stopped(lock, end)))
-    }
-
-    /// The body is about to be dropped halfway.
-    fn cancel(&mut self) {
-        let Some(Guarded(lease)) = &self.lease else {
-            return;
-        };
-        if !std::thread::panicking() {
-            lease.inner().quorum.counters.cancelled.add();
-            lease.inner().metrics.cancelled(Cancellation::Stopped);
-        }
-        self.cancelled = Some(Running::enter(lease));
-    }
-
-    fn stopped(&self, lock: &LeaseInner, end: End) -> LockError {
-        let error = match lock.lost_error(end) {
-            LockError::Lost { key, reason, .. } if self.held().inner().awaits_commit() => {
-                let reason = format!(
-                    "the lock was lost while a function inside it was committing, because {reason}; look in the database before you repeat the work"
-                );
-                LockError::CommitUnknown {
-                    key,
-                    reason: reason.into(),
-                }
-            }
-            lost => lost,
-        };
-        let name = lock.options.name;
-        if let Some(left_out) = CALL_LINES.may_log(name, "stopped") {
-            tracing::error!(name, error = %Redacted(&error), left_out, "function stopped: its lock was lost");
-        }
-        self.span.lost();
-        error
-    }
-}
-
-/// It is boxed, so that it is compiled once, in this crate. An `async fn` would be compiled again in every crate with a
-/// guarded function.
-type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
-
-/// Runs a guarded body. It is compiled for each body again, so it is short.
-#[doc(hidden)]
-#[expect(missing_debug_implementations, reason = "it has no name outside")]
-#[must_use = "futures do nothing unless you `.await` or poll them"]
-pub struct Run<'a, F> {
-    guard: &'a mut Guard,
-    /// `None`: it has ended, or was stopped.
-    body: Option<Pin<&'a mut F>>,
-}
-
-impl<F: Future> Future for Run<'_, F> {
-    type Output = Result<F::Output, LockError>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.get_mut();
-        let span = this.guard.span.clone();
-        let _inside = span.enter();
-        let running = match this.guard.enter() {
-            Ok(running) => running,
-            Err(error) => {
-                this.body = None;
-                return Poll::Ready(Err(error));
-            }
-        };
-        let Some(body) = &mut this.body else {
-            unreachable!("a future is not polled after its end");
-        };
-        let polled = body.as_mut().poll(cx);
-        drop(running);
-        let ended = match polled {
-            Poll::Ready(output) => {
-                span.done();
-                Ok(output)
-            }
-            Poll::Pending => Err(ready!(this.guard.watch(cx))),
-        };
-        this.body = None;
-        Poll::Ready(ended)
-    }
-}
-
-/// A cancelled call drops its body next, and then the guard. Until then, the body counts as running, so that its `Drop`
-/// can call [`assert_held`].
-impl<F> Drop for Run<'_, F> {
-    fn drop(&mut self) {
-        if self.body.is_some() {
-            self.guard.cancel();
-        }
-    }
-}
-
-/// The lease of a body. It ends with the last body that runs under it, even if a body has stored a clone of it.
-#[derive(Debug)]
-pub(crate) struct Guarded(Arc<Lease>);
-
-impl Guarded {
-    fn join(lease: Arc<Lease>) -> Self {
-        lease.inner().functions.fetch_add(1, Ordering::AcqRel);
-        Self(lease)
-    }
-
-    fn new(lease: Lease) -> Result<Self, LockError> {
-        match lease.inner().guard() {
-            Ok(()) => Ok(Self::join(Arc::new(lease))),
-            Err(end) => Err(lease.inner().unused_error(end)),
-        }
-    }
-}
-
-impl Drop for Guarded {
-    fn drop(&mut self) {
-        if self.0.inner().functions.fetch_sub(1, Ordering::AcqRel) == 1 {
-            drop(self.0.inner().release());
-        }
-    }
-}
-
-/// The lease for `lease = name`. It belongs to the innermost guarded body that runs on this thread now.
-///
-/// # Panics
-///
-/// Outside of a guarded body, where the attribute never calls it.
-#[doc(hidden)]
-#[must_use]
-pub fn running_lease() -> Arc<Lease> {
-    match current::find(|_| true) {
-        Some(lease) => lease,
-        None => unreachable!("the attribute binds the lease inside of the body that it guards"),
     }
 }

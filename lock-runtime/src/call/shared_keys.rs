@@ -2,8 +2,8 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use super::ManagerInner;
 use crate::error::LockError;
+use crate::manager::ManagerInner;
 use crate::node::is_alias;
 use crate::options::LockOptions;
 use crate::telemetry::SETTING_LINES;

@@ -12,108 +12,20 @@ use futures_util::future::{Either, join_all, select};
 use tracing::instrument::WithSubscriber;
 use tracing::{Dispatch, Instrument, Span, dispatcher};
 
-use super::fallback::Fallible;
-use super::{Guard, Guarded, running_lease};
+use super::Guard;
+use super::body::Guarded;
 use crate::error::{LockError, panic_text, without_keys};
-use crate::jobs::Once;
 use crate::jobs::reports::Reports;
 use crate::lease::{Lease, current};
-use crate::manager::{LockRequest, scoped};
+use crate::manager::scoped;
 use crate::telemetry::{CALL_LINES, Cancellation};
 
-/// A [`LockRequest`] whose closure runs to its end even if the caller is dropped.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Finish;
-
-impl LockRequest {
-    /// A closure that has begun runs to its end under its lock, even if the caller is dropped. This is
-    /// `on_cancel = finish` of the attribute.
-    ///
-    /// The closure runs in a task of the caller's tokio runtime. It keeps the span, the manager of
-    /// [`scope`](crate::LockManager::scope), and the locks of the functions around it. Other task-locals do not follow.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
-    /// # let locks = lock_runtime::LockManager::in_memory();
-    /// let lock = locks.lock("order:1").ttl(Duration::from_secs(8));
-    /// lock.finish_on_cancel().run(|_| async { println!("shipped") }).await?;
-    /// # Ok(()) }
-    /// ```
-    pub fn finish_on_cancel(mut self) -> LockRequest<Finish> {
-        self.options.finishes = true;
-        self.typed()
-    }
-}
-
-impl LockRequest<Once> {
-    /// A run that has begun reaches its end and leaves its record, even if the caller is dropped.
-    pub fn finish_on_cancel(mut self) -> LockRequest<Finish> {
-        self.options.finishes = true;
-        self.typed()
-    }
-}
-
-impl LockRequest<Finish> {
-    /// Acquires the lock, runs the closure in a task, and releases the lock. The closure returns `()`, an `Option` or a
-    /// `Result`. A panic reaches the caller. If the caller is gone, a panic or an `Err` is logged and counted.
-    ///
-    /// # Errors
-    ///
-    /// [`LockError`] contains the reason if the closure did not run or was stopped.
-    pub async fn run<F, Fut>(self, body: F) -> Result<Fut::Output, LockError>
-    where
-        F: FnOnce(Arc<Lease>) -> Fut + Send + 'static,
-        Fut: Future<Output: Fallible + Send + 'static> + Send + 'static,
-    {
-        let mut guard = Guard::new(self);
-        guard.acquire().await?;
-        let body = async { body(running_lease()).await };
-        guard
-            .spawn(body, Fallible::is_ok, Fallible::failure_text)
-            .await
-    }
-}
-
-#[doc(hidden)]
 impl Guard {
-    /// Starts the body in a task, which releases the lock. Dropping the future does not stop it.
-    pub fn spawn<F>(
-        self,
-        body: F,
-        is_success: fn(&F::Output) -> bool,
-        error_text: fn(&F::Output) -> Option<String>,
-    ) -> impl Future<Output = Result<F::Output, LockError>> + Send
-    where
-        F: Future<Output: Send + 'static> + Send + 'static,
-    {
-        self.in_task(
-            move |guard| guard.complete(body, is_success),
-            is_success,
-            error_text,
-        )
-    }
-
-    /// Runs the body under the acquired lock, and releases the lock.
-    async fn complete<F: Future>(
-        mut self,
-        body: F,
-        is_success: fn(&F::Output) -> bool,
-    ) -> Result<F::Output, LockError> {
-        let outcome = {
-            let body = pin!(body);
-            self.run(body).await
-        };
-        self.ended(outcome.as_ref().is_ok_and(is_success));
-        self.finish().await;
-        outcome
-    }
-
-    pub(crate) async fn in_task<T, W>(
+    /// Starts the work in a task, which releases the lock. Dropping the future does not stop it.
+    pub(super) async fn in_task<T, W>(
         mut self,
         work: impl FnOnce(Self) -> W,
-        is_success: fn(&T) -> bool,
+        is_success: impl Fn(&T) -> bool + Send + 'static,
         error_text: impl Fn(&T) -> Option<String> + Send + 'static,
     ) -> Result<T, LockError>
     where
@@ -165,9 +77,9 @@ impl Guard {
 }
 
 /// How a body has ended. If no caller takes the outcome, dropping this logs and counts it.
-struct Ending<T, D: Fn(&T) -> Option<String>> {
+struct Ending<T, S: Fn(&T) -> bool, D: Fn(&T) -> Option<String>> {
     outcome: Option<thread::Result<Result<T, LockError>>>,
-    is_success: fn(&T) -> bool,
+    is_success: S,
     error_text: D,
     lease: Arc<Lease>,
     /// The span and the subscriber of the caller. The runtime drops this value outside of both.
@@ -175,7 +87,7 @@ struct Ending<T, D: Fn(&T) -> Option<String>> {
     subscriber: Dispatch,
 }
 
-impl<T, D: Fn(&T) -> Option<String>> Drop for Ending<T, D> {
+impl<T, S: Fn(&T) -> bool, D: Fn(&T) -> Option<String>> Drop for Ending<T, S, D> {
     fn drop(&mut self) {
         let Some(ended) = &self.outcome else {
             return;

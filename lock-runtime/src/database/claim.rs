@@ -19,14 +19,14 @@ const TIME_TO_ANSWER: Duration = Duration::from_secs(2);
 /// The pauses between two tries, in which other callers can use the connection.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
-pub(super) enum Claimed<S> {
+pub(crate) enum Claimed<S> {
     /// The session is in the transaction of the body.
     Open(S, Rows),
     Done(Done),
 }
 
 /// Claims the rows of the lease and of its enclosing locks. It tries for the time of `wait` and one TTL.
-pub(super) async fn claim<D: Database>(
+pub(crate) async fn claim<D: Database>(
     database: &D,
     isolation: Option<Isolation>,
     lease: &LeaseInner,

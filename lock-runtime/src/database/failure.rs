@@ -1,9 +1,8 @@
 //! What an error of the database means for a call.
 
 use super::DatabaseError;
-use crate::error::{LockError, Redacted};
+use crate::error::LockError;
 use crate::key::LockKey;
-use crate::telemetry::CALL_LINES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
@@ -36,8 +35,9 @@ impl Cause {
             return match code.parse::<u32>().map(|code| code & 0xff) {
                 Ok(5 | 6) => Self::Locked,
                 Ok(8) => Self::ReadOnly,
-                Ok(1) if error.message.contains("no such table") => Self::NoTable,
-                Ok(1 | 18 | 19) => Self::Refused,
+                // SQLite has no code of its own for that. Our statements are constants, so they have no other mistake.
+                Ok(1) => Self::NoTable,
+                Ok(18 | 19) => Self::Refused,
                 _ => Self::Down,
             };
         }
@@ -78,11 +78,13 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
         }
         (Cause::NoTable | Cause::NoPermission, Step::End) => (refused, FIX_SETTINGS),
         (Cause::NoLogin, _) => (refused, "check the URL of the pool"),
-        (Cause::NoTable, _) => (refused, FIX_TABLE),
+        (Cause::NoTable, Step::Begin) => (refused, FIX_TABLE),
         (Cause::NoPermission, _) => (refused, FIX_GRANT),
         (Cause::OtherStatements, _) => (refused, FIX_POOLER),
         (Cause::Aborted, _) => return refused(key, IGNORED_FAILURE.into()),
-        (Cause::ReadOnly | Cause::Refused, _) => return refused(key, error.to_string().into()),
+        (Cause::NoTable | Cause::ReadOnly | Cause::Refused, _) => {
+            return refused(key, error.to_string().into());
+        }
     };
     kind(key, format!("{error}; {fix}").into())
 }
@@ -105,18 +107,4 @@ pub(super) fn lacks_policy(key: LockKey, error: &DatabaseError) -> LockError {
 
 pub(super) fn refused(key: LockKey, reason: std::sync::Arc<str>) -> LockError {
     LockError::TransactionRefused { key, reason }
-}
-
-pub(super) fn log(name: &'static str, error: &LockError) {
-    let event = match error {
-        LockError::DatabaseDown { .. } => "database down",
-        LockError::RolledBack { .. } => "rolled back",
-        LockError::TransactionRefused { .. } => "transaction refused",
-        LockError::CommitUnknown { .. } => "commit unknown",
-        LockError::Lost { .. } => "claim lost",
-        _ => return,
-    };
-    if let Some(left_out) = CALL_LINES.may_log(name, event) {
-        tracing::error!(name, error = %Redacted(error), left_out, "transaction failed");
-    }
 }

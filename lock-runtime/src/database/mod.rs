@@ -1,15 +1,11 @@
 //! The SQL and the drivers of [transactions](crate::transaction). This file says what a driver has to do.
 
-mod begin;
-mod claim;
-mod end;
+pub(crate) mod claim;
+pub(crate) mod commit;
 mod failure;
 mod limits;
-mod receipt;
-#[cfg(feature = "remember")]
-pub(crate) mod remembered;
-pub(crate) mod request;
-mod rows;
+pub(crate) mod receipt;
+pub(crate) mod rows;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
 pub(crate) mod sqlx;
 mod statements;

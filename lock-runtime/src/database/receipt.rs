@@ -3,36 +3,15 @@
 
 use std::time::Duration;
 
-use crate::call::Guard;
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
 use crate::options::LockOptions;
 use crate::token::LockOwner;
 
 /// The proof that the work of a call is done.
-pub(super) enum Done {
+pub(crate) enum Done {
     Run(LastRun),
-    #[cfg_attr(
-        not(feature = "remember"),
-        expect(dead_code, reason = "only `remember` reads it")
-    )]
     Result(Content),
-}
-
-/// Turns the value of a function into its receipt.
-pub trait Receipt<W> {
-    /// `None`: the value is not stored.
-    ///
-    /// # Errors
-    ///
-    /// Why the value cannot be stored.
-    fn of(self, value: &W, guard: &Guard) -> Result<Option<Vec<u8>>, String>;
-}
-
-impl<W> Receipt<W> for () {
-    fn of(self, _: &W, _: &Guard) -> Result<Option<Vec<u8>>, String> {
-        Ok(None)
-    }
 }
 
 /// The tick of a job that commits once for each one, and the life of its receipt.
@@ -44,7 +23,7 @@ fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
 }
 
 /// Whether a commit of this call leaves a receipt.
-pub(super) fn is_written(options: &LockOptions) -> bool {
+pub(crate) fn is_written(options: &LockOptions) -> bool {
     tick(options).is_some() || options.remember.is_some()
 }
 
@@ -52,19 +31,15 @@ pub(super) fn is_written(options: &LockOptions) -> bool {
 pub(super) fn write(
     options: &LockOptions,
     owner: &[u8],
-    result: Option<Vec<u8>>,
+    json: Option<Vec<u8>>,
 ) -> (Vec<u8>, Duration) {
     if let Some((tick, life)) = tick(options) {
         let head = format!("1 run {tick} {} ", life.as_millis());
         return ([head.as_bytes(), owner].concat(), life);
     }
-    let life = options.remember.as_ref().map(|remember| remember.life);
-    result.zip(life).unwrap_or_default()
-}
-
-#[cfg(feature = "remember")]
-pub(super) fn of_result(request: Option<&[u8]>, json: &[u8]) -> Vec<u8> {
-    [b"1 result", request.unwrap_or(b"-"), json].join(&b' ')
+    let hash = options.request_hash().unwrap_or(b"-");
+    let result = json.map(|json| [b"1 result", hash, &json].join(&b' '));
+    (result.unwrap_or_default(), options.result_life())
 }
 
 /// Reads the answer to the claim of the call's own key.

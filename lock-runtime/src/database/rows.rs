@@ -10,7 +10,7 @@ use crate::util::time::random;
 const SWEEP_EVERY: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Rows {
+pub(crate) struct Rows {
     /// In order, with their prefix.
     keys: Vec<Arc<str>>,
     /// The key that gets the receipt.

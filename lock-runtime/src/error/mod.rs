@@ -22,8 +22,6 @@ pub use release::ReleaseError;
 pub(crate) use vote::Listed;
 pub use vote::{NodeVote, Vote};
 
-const SKIPPED: &str = " (`repeat` skips this job)";
-
 /// Why a lock was not acquired, or was lost.
 ///
 /// The function did not run, with three exceptions. With [`Lost`](Self::Lost), it was stopped while it was running. With a
@@ -129,6 +127,9 @@ pub enum LockError {
         key: LockKey,
         /// Why it is invalid.
         reason: Arc<str>,
+        /// `repeat` skips the job, so `on_busy` answers the call.
+        #[doc(hidden)]
+        is_skipped: bool,
     },
 
     /// The TTL and the other times contradict each other, or the limits of the manager.
@@ -282,12 +283,22 @@ impl LockError {
         self.is_busy()
             || self.is_already_done()
             || self.is_not_due()
-            || matches!(self, Self::InvalidKey { reason, .. } if reason.ends_with(SKIPPED))
+            || matches!(
+                self,
+                Self::InvalidKey {
+                    is_skipped: true,
+                    ..
+                }
+            )
     }
 
     /// An invalid key that `on_busy` answers, so that a `?` does not keep the closure of `repeat` from its other jobs.
     pub(crate) fn skipped_key(key: &LockKey, reason: &str) -> Self {
-        Self::invalid_key(key, &[reason, SKIPPED].concat())
+        Self::InvalidKey {
+            key: key.clone(),
+            reason: format!("{reason} (`repeat` skips this job)").into(),
+            is_skipped: true,
+        }
     }
 
     /// Whether too few nodes answered, or the database is down. Return 503, and check them. [`ShuttingDown`](Self::ShuttingDown) is not an
@@ -394,6 +405,20 @@ impl LockError {
         }
     }
 
+    pub(crate) fn needs_remember(key: &LockKey) -> Self {
+        Self::invalid_call(
+            key,
+            "it has a stored result, which only a call with `remember` can return",
+        )
+    }
+
+    pub(crate) fn invalid_call(key: &LockKey, reason: impl Into<Arc<str>>) -> Self {
+        Self::InvalidCall {
+            key: key.clone(),
+            reason: reason.into(),
+        }
+    }
+
     pub(crate) fn shutting_down(key: &LockKey) -> Self {
         Self::ShuttingDown {
             key: key.clone(),
@@ -413,6 +438,7 @@ impl LockError {
         Self::InvalidKey {
             key: key.clone(),
             reason: reason.into(),
+            is_skipped: false,
         }
     }
 

@@ -1,7 +1,6 @@
 //! A call of a job: finds its due time, acquires its lock, and reports what has happened.
 
 use super::mistakes;
-use crate::manager::Acquiring;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,10 +30,7 @@ struct Call<'a> {
     reports: Option<Arc<Reports>>,
 }
 
-pub(crate) const ACQUIRE: Acquiring =
-    |manager, checked, metrics, attempts| Box::pin(acquire(manager, checked, metrics, attempts));
-
-async fn acquire(
+pub(crate) async fn acquire(
     manager: &Arc<ManagerInner>,
     checked: Result<LockOptions, LockError>,
     metrics: &CallMetrics,

@@ -129,14 +129,14 @@ impl Reports {
             Ok(options) if !matches!(options.schedule, Some(Schedule::Tick(_))) => {
                 return Ok(options);
             }
-            Ok(options) => LockError::InvalidCall {
-                key: options.first_key(),
-                reason: "`repeat` cannot know the next `tick`; use `cron` or `every`".into(),
-            },
+            Ok(options) => LockError::invalid_call(
+                &options.first_key(),
+                "`repeat` cannot know the next `tick`; use `cron` or `every`",
+            ),
             // A key may come from data, so it does not end `repeat`.
-            Err(LockError::InvalidKey { key, reason }) => {
+            Err(LockError::InvalidKey { key, reason, .. }) => {
                 return Err(if self.invalid_keys.add(&key) {
-                    LockError::InvalidKey { key, reason }
+                    LockError::invalid_key(&key, &reason)
                 } else {
                     LockError::skipped_key(&key, &reason)
                 });

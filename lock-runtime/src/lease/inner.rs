@@ -1,7 +1,6 @@
 //! The state of held locks, from their acquisition to their release. The [`Lease`](super::Lease), the renewer and the
 //! guarded function share it.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
@@ -15,10 +14,11 @@ use super::inner_jobs::InnerJobs;
 use super::nesting::{Nesting, TransactionTurn};
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
+use super::result::{Chosen, FreshResult};
 use crate::error::{Listed, LockError, NodeVote};
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Turn, handover};
-use crate::node::KeptRecord;
+use crate::node::{Content, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
 use crate::quorum::{Grant, Marks, Quorum, Release, Renewed, wait_until, window};
@@ -55,24 +55,15 @@ pub(crate) struct LeaseInner {
     pub(super) no_return: NoReturn,
 }
 
-/// Releases the only lock of a lease in a way of its own. It also gets whether the lease was still held.
-pub(crate) type Releaser = Box<dyn FnOnce(&LeaseInner, Option<Turn>, Grant, bool) + Send>;
-
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     /// Empty after the release. A lock that was lost has no turn any more, so that other callers can ask for it.
     grants: PerKey<(Option<Turn>, Grant)>,
     /// The answers to the last renewal, if it failed.
     failed_renewal: Vec<NodeVote>,
-    releaser: Option<Releaser>,
+    result: Option<Box<FreshResult>>,
     /// It ends after the release, so the next transaction finds the lock free.
     turn: Option<TransactionTurn>,
-}
-
-impl fmt::Debug for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.grants.fmt(f)
-    }
 }
 
 impl LeaseInner {
@@ -249,15 +240,12 @@ impl LeaseInner {
         Ok(())
     }
 
-    /// The function has returned, and not with an error.
-    pub(crate) fn succeed(&self) {
+    /// The function has returned, and not with an error. The release leaves its result, if it has one.
+    pub(crate) fn succeed(&self, result: Option<Content>) -> Option<Chosen> {
         self.has_succeeded.store(true, Ordering::Release);
-    }
-
-    /// The lock is released in this way, when the last function under it has ended.
-    #[cfg(feature = "remember")]
-    pub(crate) fn release_with(&self, releaser: Releaser) {
-        self.state().releaser = Some(releaser);
+        let (result, chosen) = FreshResult::new(result?);
+        self.state().result = Some(Box::new(result));
+        Some(chosen)
     }
 
     /// The run before this one, as it was known when the lock was acquired.
@@ -277,8 +265,9 @@ impl LeaseInner {
         self.function.register(context.waker());
     }
 
-    pub(crate) async fn ended(&self) {
+    pub(crate) async fn ended(&self) -> End {
         wait_until(&self.ended, || self.left().is_err()).await;
+        self.left().err().unwrap_or(End::Released)
     }
 
     /// Releases the locks, or gives a single lock to the next caller. Has no effect the second time.
@@ -297,10 +286,10 @@ impl LeaseInner {
         if self.is_past_no_return() && !self.has_succeeded.load(Ordering::Acquire) {
             self.report_doubt("the function has passed its point of no return, and has no result");
         }
-        if let Some(release) = state.releaser
+        if let Some(result) = state.result
             && let Some((turn, grant)) = state.grants.pop()
         {
-            release(self, turn, grant, is_held);
+            result.store(self, turn, grant, is_held);
             return PerKey::new();
         }
         let success = self.options.schedule.filter(|_| self.has_succeeded());

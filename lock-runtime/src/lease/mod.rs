@@ -7,8 +7,7 @@ mod nesting;
 mod no_return;
 mod pacing;
 mod renewer;
-#[cfg(feature = "remember")]
-pub(crate) mod result;
+mod result;
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,6 +24,7 @@ use crate::telemetry::{CallMetrics, Loss};
 pub(crate) use inner::LeaseInner;
 pub(crate) use nesting::TransactionTurn;
 pub(crate) use renewer::Renewers;
+pub(crate) use result::Chosen;
 
 /// A held lock, or several that were acquired together.
 ///

@@ -58,17 +58,11 @@ impl Lease {
 
     async fn mark(&self) -> Result<(), LockError> {
         let (inner, key) = (self.inner(), self.0.options.first_key());
-        let Some(remember) = inner
-            .options
-            .remember
-            .as_ref()
-            .filter(|_| inner.options.finishes)
-        else {
+        if inner.options.remember.is_none() || !inner.options.finishes {
             let reason =
-                "`point_of_no_return` needs `remember`, and does not work with `on_cancel = stop`"
-                    .into();
-            return Err(LockError::InvalidCall { key, reason });
-        };
+                "`point_of_no_return` needs `remember`, and does not work with `on_cancel = stop`";
+            return Err(LockError::invalid_call(&key, reason));
+        }
         let check_lease = || inner.left().map(drop).map_err(|end| inner.lost_error(end));
         check_lease()?;
         let is_first = !inner.no_return.has_asked.swap(true, Ordering::AcqRel);
@@ -76,7 +70,7 @@ impl Lease {
             let reason = "has no mark, because an earlier `point_of_no_return` was cancelled; call the function again";
             return Err(LockError::no_quorum(&key, reason, Vec::new()));
         };
-        let marked = marks.store(remember.life, check_lease).await;
+        let marked = marks.store(inner.options.result_life(), check_lease).await;
         match marked {
             Ok(()) => inner.pass_point(),
             Err(LockError::InDoubt { .. }) => inner.report_doubt(

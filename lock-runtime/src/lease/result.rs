@@ -1,7 +1,6 @@
 //! Releases the lock of a function with `remember` together with its result.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::oneshot;
 
@@ -11,24 +10,30 @@ use crate::node::{Content, Kept, Kind};
 use crate::quorum::Grant;
 use crate::telemetry::{CALL_LINES, ResultOutcome, report};
 
+/// Gets the chosen result if that is the one of another run. Otherwise, it is closed when the caller may return.
+pub(crate) type Chosen = oneshot::Receiver<Arc<Content>>;
+
 /// The result of a function that has succeeded.
 #[derive(Debug)]
-pub(crate) struct FreshResult {
-    pub(crate) content: Arc<Content>,
-    pub(crate) life: Duration,
-    /// Gets the chosen result if that is another one. Otherwise, it is dropped when the caller may return.
-    pub(crate) caller: oneshot::Sender<Arc<Content>>,
+pub(super) struct FreshResult {
+    content: Arc<Content>,
+    caller: oneshot::Sender<Arc<Content>>,
 }
 
 impl FreshResult {
+    pub(super) fn new(content: Content) -> (Self, Chosen) {
+        let (content, (caller, chosen)) = (Arc::new(content), oneshot::channel());
+        (Self { content, caller }, chosen)
+    }
+
     /// Queues the release. The rest runs on the thread of the manager, so it continues if the caller is gone. The callers
     /// behind the turn wait for the result, so none of them runs the function while the nodes are in doubt.
-    pub(crate) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
+    pub(super) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
         let (options, metrics) = (&lease.options, lease.metrics.clone());
         let (name, lookup) = (options.name, options.lookup());
         let quorum = Arc::clone(&grant.quorum);
         let marks = grant.marks().filter(|_| lease.has_asked_for_mark());
-        let storing = grant.store(Arc::clone(&self.content), self.life, is_held);
+        let storing = grant.store(Arc::clone(&self.content), options.result_life(), is_held);
         Arc::clone(&quorum).runtime.spawn(async move {
             let (outcome, result) = match storing.chosen().await {
                 Ok(chosen) if chosen.content != self.content => (ResultOutcome::Superseded, chosen),

@@ -2,7 +2,6 @@
 
 mod installed;
 mod request;
-mod shared_keys;
 mod shutdown;
 mod state;
 
@@ -23,7 +22,6 @@ use crate::util::wall_clock::WallClock;
 
 pub(crate) use installed::scoped;
 pub use installed::{install, installed};
-pub(crate) use request::Acquiring;
 pub use request::{Always, LockRequest, request};
 pub use shutdown::ShutdownReport;
 pub(crate) use state::ManagerInner;

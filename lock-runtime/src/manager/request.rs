@@ -1,19 +1,13 @@
 //! A request for a lock: its options, and the call.
 
-use super::shared_keys;
 use std::marker::PhantomData;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::LockManager;
-use super::ManagerInner;
-use crate::error::{LockError, Redacted};
+use super::{LockManager, ManagerInner};
+use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
-use crate::lease::{Lease, current};
 use crate::options::{Body, LockOptions, OnLost};
-use crate::quorum::{NotAcquired, Origin, Schedule};
-use crate::telemetry::{self, CALL_LINES, CallMetrics, OUTAGE_LINES};
 
 /// A request for a lock. Created by [`LockManager::lock`](crate::LockManager::lock) and
 /// [`LockManager::lock_all`](crate::LockManager::lock_all).
@@ -44,15 +38,6 @@ pub struct LockRequest<R = Always> {
 #[non_exhaustive]
 pub struct Always;
 
-/// How a feature acquires its lock in place of a plain call. It also gets the error of invalid options.
-pub(crate) type Acquiring =
-    for<'a> fn(
-        &'a Arc<ManagerInner>,
-        Result<LockOptions, LockError>,
-        &'a CallMetrics,
-        &'a mut u32,
-    ) -> Pin<Box<dyn Future<Output = Result<Lease, NotAcquired>> + Send + Sync + 'a>>;
-
 /// The request of a guarded function.
 #[doc(hidden)]
 pub fn request(name: &'static str, keys: impl IntoIterator<Item = LockKey>) -> LockRequest {
@@ -66,20 +51,6 @@ impl LockRequest {
             options: LockOptions::new(keys),
             runs: PhantomData,
         }
-    }
-
-    /// Acquires the lock. Dropping the [`Lease`] releases it.
-    ///
-    /// Dropping the future at any point leaves nothing behind. But do not keep the future without polling it. When its
-    /// turn has come, it blocks the callers behind it.
-    ///
-    /// # Errors
-    ///
-    /// [`LockError`] contains the reason.
-    pub async fn acquire(self) -> Result<Lease, LockError> {
-        Box::pin(self.acquire_and_count(None, &mut 0))
-            .await
-            .map_err(|error| error.into_error(&self.options.first_key()))
     }
 }
 
@@ -181,7 +152,7 @@ impl<R> LockRequest<R> {
         self
     }
 
-    /// Adds a fencing token, which [`Lease::fence`] returns. Default: no, because it is more work for the servers.
+    /// Adds a fencing token, which [`Lease::fence`](crate::Lease::fence) returns. Default: no, because it is more work for the servers.
     pub fn fenced(mut self, fenced: bool) -> Self {
         self.options.fenced = fenced;
         self
@@ -197,7 +168,7 @@ impl<R> LockRequest<R> {
         self
     }
 
-    /// Lets so many callers hold the lock at a time, from 1 to 1,024. [`Lease::permit`] says which permit a caller has.
+    /// Lets so many callers hold the lock at a time, from 1 to 1,024. [`Lease::permit`](crate::Lease::permit) says which permit a caller has.
     ///
     /// A request without this takes only permit 0, and does not exclude the others. Another number, several keys,
     /// `fenced`, `remember`, a transaction or a schedule give [`LockError::InvalidCall`].
@@ -213,134 +184,10 @@ impl<R> LockRequest<R> {
         self
     }
 
-    /// Acquires the lock. `attempts`: counts how often the nodes were asked.
-    pub(crate) async fn acquire_and_count(
-        &self,
-        how: Option<Acquiring>,
-        attempts: &mut u32,
-    ) -> Result<Lease, NotAcquired> {
-        let name = self.options.name;
-        // What a `match` reads stays in the future until its end, so no `.await` is inside of one.
-        let lease = 'call: {
-            let manager = match self.find_manager() {
-                Ok(manager) => manager,
-                Err(error) => {
-                    telemetry::count_refused(name);
-                    break 'call Err(error.into());
-                }
-            };
-            acquire(&manager, &self.options, how, attempts).await
-        };
-        log(name, &lease, *attempts);
-        lease
-    }
-
     pub(crate) fn find_manager(&self) -> Result<Arc<ManagerInner>, LockError> {
         match &self.manager {
             Some(manager) => Ok(Arc::clone(manager)),
             None => Ok(super::installed()?.inner),
-        }
-    }
-}
-
-async fn acquire(
-    manager: &Arc<ManagerInner>,
-    options: &LockOptions,
-    how: Option<Acquiring>,
-    attempts: &mut u32,
-) -> Result<Lease, NotAcquired> {
-    let metrics = manager.meters.of(options.name);
-    let call = metrics.call();
-    if options.remember.is_some() {
-        metrics.remembers();
-    } else if options.is_job() {
-        metrics.job(options.schedule.and_then(Schedule::period));
-    }
-    let lease = 'call: {
-        if let Some(acquire) = how {
-            break 'call acquire(manager, check(manager, options.clone()), &metrics, attempts)
-                .await;
-        }
-        let options = match check(manager, options.clone()) {
-            Ok(options) => options,
-            Err(error) => break 'call Err(error.into()),
-        };
-        manager.acquirer.acquire(options, &metrics, attempts).await
-    };
-    call.ended(NotAcquired::outcome(&lease));
-    lease
-}
-
-/// Checks everything that can be checked without a request to a node.
-fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, LockError> {
-    let quorum = &manager.quorum;
-    if quorum.runtime.was_forked() {
-        return Err(LockError::NotConfigured {
-            reason: "this process was forked after its lock manager was built; build the manager after the fork".into(),
-        });
-    }
-    let mut options = options.checked(manager.max_ttl)?;
-    if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {
-        options.origin = Origin::Running;
-    }
-    for key in &options.keys {
-        if let Some(reason) = quorum.reserved(key) {
-            return Err(LockError::invalid_key(key, reason));
-        }
-        if let Some(lease) = current::find(|lease| lease.inner().holds(quorum, key)) {
-            return Err(LockError::AlreadyHeld {
-                key: key.clone(),
-                by: lease.inner().options.name,
-            });
-        }
-    }
-    // A permit protects no data, so it may end before the commit.
-    if options.permits.is_none()
-        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction)
-    {
-        let reason = format!(
-            "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",
-            outer.inner().options.name
-        );
-        return Err(LockError::InvalidCall {
-            key: options.first_key(),
-            reason: reason.into(),
-        });
-    }
-    shared_keys::check_braces(manager, &options)?;
-    shared_keys::check_functions(manager, &options);
-    Ok(options)
-}
-
-/// Logs the result of a call. A busy lock or a shutdown is no failure. Keys may only appear at the level `DEBUG`.
-fn log(name: &'static str, lease: &Result<Lease, NotAcquired>, attempts: u32) {
-    let error = match lease {
-        Ok(lease) => {
-            tracing::debug!(name, key = lease.key(), attempts, "lock acquired");
-            if let Some(left_out) = OUTAGE_LINES.succeeded(name) {
-                tracing::info!(name, left_out, "lock acquired again");
-            }
-            return;
-        }
-        Err(NotAcquired::Done(_)) => return,
-        Err(NotAcquired::Refused(error)) => error,
-    };
-    tracing::debug!(name, %error, attempts, "lock not acquired");
-    match error {
-        LockError::Busy { .. }
-        | LockError::AlreadyDone { .. }
-        | LockError::NotDue { .. }
-        | LockError::ShuttingDown { .. } => {}
-        LockError::NoQuorum { .. } => {
-            if let Some(left_out) = OUTAGE_LINES.may_log(name, "no quorum") {
-                let error = Redacted(error);
-                tracing::error!(name, %error, left_out, "lock not acquired: too many lock nodes are unavailable");
-            }
-        }
-        _ => {
-            if let Some(left_out) = CALL_LINES.may_log(name, "refused") {
-                tracing::error!(name, error = %Redacted(error), left_out, "lock refused");
-            }
         }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct ManagerInner {
     /// The job that has last used each key, to find two jobs with one key.
     pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
     /// The function with `remember` that has last used a key or a template (`true`), by its hash.
-    pub(super) remembering: Mutex<HashMap<(bool, u64), &'static str>>,
+    pub(crate) remembering: Mutex<HashMap<(bool, u64), &'static str>>,
 }
 
 impl ManagerInner {

@@ -38,11 +38,7 @@ impl NotAcquired {
         match self {
             Self::Refused(error) => error,
             Self::Done(Kept::Run(run)) => LockError::already_done(key, (&run).into()),
-            Self::Done(Kept::Result(_)) => LockError::InvalidCall {
-                key: key.clone(),
-                reason: "it has a stored result, which only a call with `remember` can return"
-                    .into(),
-            },
+            Self::Done(Kept::Result(_)) => LockError::needs_remember(key),
         }
     }
 }

@@ -32,6 +32,8 @@ labels! {
         /// The job is done already or not due, or the result is stored.
         Done = "already_done",
         NoQuorum = "no_quorum",
+        /// The database has failed before the body.
+        NoDatabase = "no_database",
         /// The request was invalid, or the manager is shutting down.
         Refused = "refused",
         /// The future of the call was dropped.
@@ -66,7 +68,6 @@ labels! {
     }
 
     /// What happened to a call with `remember`.
-    #[cfg_attr(not(feature = "remember"), allow(dead_code, reason = "only `remember` needs it"))]
     ResultOutcome {
         /// The function ran, and a majority has its result.
         Fresh = "fresh",
@@ -82,6 +83,20 @@ labels! {
         Superseded = "superseded",
         /// A function has passed its point of no return, and has no result.
         InDoubt = "in_doubt",
+    }
+
+    /// How a call with `transaction` has ended, if it got as far as the database.
+    TransactionOutcome {
+        Committed = "committed",
+        /// The table had a receipt.
+        Replayed = "replayed",
+        /// The body has returned an `Err`, or was stopped.
+        Failed = "failed",
+        NoDatabase = "no_database",
+        RolledBack = "rolled_back",
+        Refused = "cannot_commit",
+        Unknown = "commit_unknown",
+        Lost = "lost",
     }
 
     /// Why a lock was lost.
@@ -112,8 +127,24 @@ impl Outcome {
             LockError::Busy { .. } => Self::Busy,
             LockError::AlreadyDone { .. } | LockError::NotDue { .. } => Self::Done,
             LockError::NoQuorum { .. } => Self::NoQuorum,
+            LockError::DatabaseDown { .. }
+            | LockError::RolledBack { .. }
+            | LockError::CommitUnknown { .. } => Self::NoDatabase,
             _ => Self::Refused,
         }
+    }
+}
+
+impl TransactionOutcome {
+    pub(crate) fn of(error: &LockError) -> Option<Self> {
+        Some(match error {
+            LockError::DatabaseDown { .. } => Self::NoDatabase,
+            LockError::RolledBack { .. } => Self::RolledBack,
+            LockError::TransactionRefused { .. } => Self::Refused,
+            LockError::CommitUnknown { .. } => Self::Unknown,
+            LockError::Lost { .. } => Self::Lost,
+            _ => return None,
+        })
     }
 }
 

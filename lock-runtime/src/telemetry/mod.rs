@@ -18,9 +18,12 @@ pub use stats::Stats;
 
 pub(crate) use labels::{
     Cancellation, Failure, Loss, NodeState, Outcome, QuorumOutcome, RenewalOutcome, ResultOutcome,
+    TransactionOutcome,
 };
 pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES};
-pub(crate) use metrics::{CallMetrics, Meters, NodeMeter, count_attempt, count_refused, watch};
+pub(crate) use metrics::{
+    CallMetrics, Meters, NodeMeter, WaitingCall, count_attempt, count_refused, watch,
+};
 pub(crate) use recent_reasons::RecentReasons;
 pub(crate) use report::{never_report_here, report};
 pub(crate) use span::CallSpan;

@@ -3,6 +3,8 @@
 //! If no subscriber is interested, there is no span.
 
 use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,9 +16,6 @@ use tracing::span::{Entered, Span};
 use super::Outcome;
 use crate::key::LockKey;
 use crate::util::time;
-
-/// The outcome if the lease ended before the function.
-const LOST: &str = "lost";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallSpan(Option<Arc<Open>>);
@@ -62,33 +61,31 @@ impl CallSpan {
         self.0.as_ref().map(|open| open.span.enter())
     }
 
+    /// Enters the span for each poll of the future.
+    pub(crate) fn around<F: Future>(
+        &self,
+        mut future: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        poll_fn(move |context| {
+            let _inside = self.enter();
+            future.as_mut().poll(context)
+        })
+    }
+
     /// The call has waited. `attempts`: how often the nodes were asked.
-    pub(crate) fn waited(&self, outcome: Outcome, is_lost: bool, attempts: u32) {
+    pub(crate) fn waited(&self, runs: bool, attempts: u32) {
         let Some(open) = &self.0 else { return };
         let now = time::now();
         let waited = now.saturating_duration_since(open.began);
         open.span.record("wait_ms", millis(waited));
         open.span.record("attempts", attempts);
-        match outcome {
-            Outcome::Acquired => {
-                let _ = open.acquired.set(now);
-            }
-            _ if is_lost => open.end(LOST),
-            _ => open.end(outcome.label()),
+        if runs {
+            let _ = open.acquired.set(now);
         }
     }
 
-    /// The function has returned.
-    pub(crate) fn done(&self) {
-        self.end("done");
-    }
-
-    /// The function was stopped, because its lock was lost.
-    pub(crate) fn lost(&self) {
-        self.end(LOST);
-    }
-
-    fn end(&self, outcome: &'static str) {
+    /// Only the first outcome counts.
+    pub(crate) fn end(&self, outcome: &'static str) {
         if let Some(open) = &self.0 {
             open.end(outcome);
         }

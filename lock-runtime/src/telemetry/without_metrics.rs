@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{
     Cancellation, Failure, Loss, NodeState, Outcome, QuorumOutcome, RenewalOutcome, ResultOutcome,
+    TransactionOutcome,
 };
 
 #[derive(Debug)]
@@ -31,8 +32,8 @@ impl Meters {
 pub(crate) struct CallMetrics(());
 
 impl CallMetrics {
-    pub(crate) fn call(&self) -> Call {
-        Call(())
+    pub(crate) fn call(&self) -> WaitingCall {
+        WaitingCall(())
     }
 
     pub(crate) fn leads(&self) -> Leading {
@@ -46,6 +47,8 @@ impl CallMetrics {
     pub(crate) fn cancelled(&self, _: Cancellation) {}
     pub(crate) fn remembers(&self) {}
     pub(crate) fn result(&self, _: ResultOutcome) {}
+    pub(crate) fn has_transaction(&self) {}
+    pub(crate) fn transaction(&self, _: TransactionOutcome) {}
     pub(crate) fn lost(&self, _: Loss) {}
     pub(crate) fn renewed(&self, _: RenewalOutcome) {}
     pub(crate) fn first_overdue(&self, _: impl FnOnce() -> Option<SystemTime>) {}
@@ -59,9 +62,13 @@ impl CallMetrics {
 pub(crate) struct Leading(());
 
 #[derive(Debug)]
-pub(crate) struct Call(());
+pub(crate) struct WaitingCall(());
 
-impl Call {
+impl WaitingCall {
+    pub(crate) fn metrics(&self) -> &CallMetrics {
+        &CallMetrics(())
+    }
+
     pub(crate) fn ended(self, _: Outcome) {}
 }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::begin::Open;
-use super::receipt::Receipt;
-use super::{Database, Isolation, Session};
-use crate::call::fallback::error_text;
-use crate::call::{Finish, Guard, running_lease};
+use super::Finish;
+use crate::call::fallback::JobResult;
+use crate::call::outcome::table::{Lent, Transaction, table};
+use crate::call::outcome::{Begun, Ran, Value};
+use crate::call::{Guard, running_lease};
+use crate::database::{Database, Isolation, Session};
 use crate::error::LockError;
 use crate::jobs::Once;
 use crate::lease::Lease;
@@ -79,8 +80,8 @@ macro_rules! without_result {
                 E: Send + 'static,
             {
                 let mut guard = Guard::new(self.request);
-                let open = guard.begin(&self.database, self.isolation).await?;
-                run(guard, open, body, ()).await
+                let Begun::Open(open) = guard.begin(table(&self.database, self.isolation), &()).await?;
+                Ran::output(run(guard, open, body, ()).await)
             }
         }
     )+};
@@ -89,7 +90,7 @@ macro_rules! without_result {
 without_result!(Always, Once, Finish);
 
 #[cfg(feature = "remember")]
-impl<D: Database, C> TransactionRequest<D, crate::remember::Remember<C>> {
+impl<D: Database, C> TransactionRequest<D, super::remember::Remember<C>> {
     /// Returns the stored value. If there is none, runs the closure, and commits an `Ok` value together with its work.
     ///
     /// Needs the feature `remember`.
@@ -100,7 +101,7 @@ impl<D: Database, C> TransactionRequest<D, crate::remember::Remember<C>> {
     pub async fn run<F, T, E>(
         self,
         body: F,
-    ) -> Result<Result<crate::remember::Remembered<T>, E>, LockError>
+    ) -> Result<Result<super::remember::Remembered<T>, E>, LockError>
     where
         F: for<'c> FnOnce(&'c mut Connection<D>, Arc<Lease>) -> BoxFuture<'c, Result<T, E>>
             + Send
@@ -108,28 +109,25 @@ impl<D: Database, C> TransactionRequest<D, crate::remember::Remember<C>> {
         T: serde::Serialize + serde::de::DeserializeOwned + Send + 'static,
         E: Send + 'static,
     {
-        use super::remembered::Begun;
+        use super::remember::Remembered;
         use crate::call::outcome::codec::Storable;
-        use crate::remember::Remembered;
 
         let (mut guard, codec) = (Guard::new(self.request), Result::<T, E>::codec());
-        let open = match guard
-            .recall_or_begin(&codec, &self.database, self.isolation)
-            .await?
-        {
-            Begun::Stored(value) => return Ok(Ok(Remembered::stored(value))),
+        let outcome = table(&self.database, self.isolation);
+        let open = match guard.begin(outcome, &codec).await? {
+            Begun::Replayed(value) => return Ok(Ok(Remembered::replayed(value))),
             Begun::Open(open) => open,
         };
-        Ok(run(guard, open, body, codec).await?.map(Remembered::fresh))
+        run(guard, open, body, codec).await.map(Remembered::of)
     }
 }
 
 fn run<S, F, T, E>(
     guard: Guard,
-    (transaction, mut lent): Open<S>,
+    (transaction, mut lent): (Transaction<S>, Lent<S>),
     body: F,
-    receipt: impl Receipt<T> + Send + 'static,
-) -> BoxFuture<'static, Result<Result<T, E>, LockError>>
+    value: impl Value<Result<T, E>> + Send + 'static,
+) -> BoxFuture<'static, Result<Ran<Result<T, E>>, LockError>>
 where
     S: Session,
     F: for<'c> FnOnce(&'c mut S::Connection, Arc<Lease>) -> BoxFuture<'c, Result<T, E>>
@@ -140,8 +138,14 @@ where
 {
     let body = async move { body(lent.connection(), running_lease()).await };
     if guard.request.options.finishes {
-        transaction.spawn(guard, body, receipt, error_text)
+        Box::pin(guard.spawn(
+            transaction,
+            body,
+            Result::is_ok,
+            value,
+            JobResult::error_text,
+        ))
     } else {
-        Box::pin(transaction.run(guard, body, receipt))
+        Box::pin(guard.complete(transaction, body, Result::is_ok, value))
     }
 }

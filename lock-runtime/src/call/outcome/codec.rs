@@ -12,6 +12,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
+use super::{Json, Replay};
+use crate::error::{LockError, Redacted};
+use crate::lease::LeaseInner;
+use crate::node::{Content, Kind};
+use crate::options::LockOptions;
+use crate::telemetry::{CALL_LINES, SETTING_LINES};
 use digest::digest;
 
 /// Stores a `T` for a function that returns a `W`. They differ for `Json<T>`, which is not `Serialize`.
@@ -27,8 +33,11 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
         Self { view, wrap }
     }
 
-    /// The value as JSON, or why a later caller cannot get it.
-    pub(crate) fn write(&self, value: &W, limit: usize) -> Result<Written, String> {
+    fn encode(&self, value: &W, lease: &LeaseInner) -> Json {
+        let (name, limit) = (
+            lease.options.name,
+            lease.quorum.reserved_memory.max_result_size,
+        );
         let write = || {
             let json = serde_json::to_vec((self.view)(value)).map_err(|_| "it cannot be written as JSON, for example because the keys of a map are no strings")?;
             if json.len() > limit {
@@ -38,10 +47,17 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
                 ));
             }
             let back = self
-                .read(&json)
+                .decode(&json)
                 .map_err(|error| format!("it cannot be read back: {error}"))?;
-            let is_changed = differ((self.view)(value), (self.view)(&back));
-            Ok(Written { json, is_changed })
+            if differ((self.view)(value), (self.view)(&back))
+                && SETTING_LINES.may_log(name, "changed").is_some()
+            {
+                tracing::warn!(
+                    name,
+                    "a result changes when it is read from JSON, so a retry gets another value; give each enum a tag"
+                );
+            }
+            Ok(json)
         };
         // The function has succeeded, so it needs a record in every case.
         catch_unwind(AssertUnwindSafe(write))
@@ -49,7 +65,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 
     /// The error does not have the message of serde, because that can quote the value.
-    pub(crate) fn read(&self, json: &[u8]) -> Result<W, String> {
+    fn decode(&self, json: &[u8]) -> Result<W, String> {
         serde_json::from_slice(json)
             .map(self.wrap)
             .map_err(|error| {
@@ -62,11 +78,51 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 }
 
-/// A value that can be stored.
-pub(crate) struct Written {
-    pub(crate) json: Vec<u8>,
-    /// A later caller gets another value.
-    pub(crate) is_changed: bool,
+impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
+    type Value = W;
+
+    /// Requests are only compared if both calls have one, so a rollout can add `request`.
+    fn read(&self, options: &LockOptions, content: &Content) -> Result<W, LockError> {
+        let (name, key) = (options.name, options.first_key());
+        if options
+            .request_hash()
+            .zip(content.request_hash.as_deref())
+            .is_some_and(|(own, stored)| own != stored)
+        {
+            return Err(LockError::Conflict { key });
+        }
+        let value = match content.kind {
+            Kind::Value => self.decode(&content.payload).map_err(|error| {
+                format!(
+                    "{error}; make the type read old results, for example with `#[serde(default)]`"
+                )
+            }),
+            Kind::NoValue | Kind::Cleared => Err(format!(
+                "its value was not stored: {}",
+                String::from_utf8_lossy(&content.payload)
+            )),
+        };
+        value.map_err(|reason| {
+            let error = LockError::Unreadable {
+                key,
+                reason: format!("the function has succeeded before, but {reason}").into(),
+            };
+            if let Some(left_out) = CALL_LINES.may_log(name, "unreadable") {
+                tracing::error!(name, error = %Redacted(&error), left_out, "lock refused");
+            }
+            error
+        })
+    }
+}
+
+impl<W, T: Serialize + DeserializeOwned, E> super::Value<Result<W, E>> for Codec<W, T> {
+    fn write(&self, output: &Result<W, E>, lease: &LeaseInner) -> Option<Json> {
+        Some(self.encode(output.as_ref().ok()?, lease))
+    }
+
+    fn output(&self, options: &LockOptions, content: &Content) -> Option<Result<W, E>> {
+        self.read(options, content).ok().map(Ok)
+    }
 }
 
 /// Compares values that may lack `PartialEq`.

@@ -1,4 +1,195 @@
-//! How a success is stored.
+//! What a feature adds to a call. It answers two questions: is the work done, and how is a success stored?
+//!
+//! | call | is the work done? | a success is |
+//! |---|---|---|
+//! | plain | never | not stored |
+//! | job | the nodes look for its record | a record that the release leaves |
+//! | `remember` | the nodes look for its result | a result that the release leaves |
+//! | `transaction` | the nodes look, and then the [table] | a commit with its receipt |
+
+#![expect(
+    private_interfaces,
+    private_bounds,
+    clippy::missing_errors_doc,
+    reason = "only generated code uses these types"
+)]
 
 #[cfg(feature = "remember")]
 pub(crate) mod codec;
+pub(crate) mod table;
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
+
+use crate::error::LockError;
+use crate::lease::LeaseInner;
+use crate::node::{Content, Kept, Kind};
+use crate::options::LockOptions;
+use crate::quorum::NotAcquired;
+use crate::telemetry::CALL_LINES;
+
+/// The value of a body as JSON, or why a later caller cannot get it.
+pub(super) type Json = Result<Vec<u8>, String>;
+
+pub trait Outcome {
+    const HAS_TRANSACTION: bool;
+
+    /// The [`Store`], and what the body gets.
+    type Open;
+
+    /// Is the work done? The call has its lock.
+    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send;
+}
+
+pub trait Store: Send + 'static {
+    /// Storing takes time, and cannot be undone.
+    const COMMITS: bool;
+
+    /// How is a success stored? Returns the result that the release has to leave on the nodes.
+    fn store(
+        self,
+        lease: &LeaseInner,
+        json: Option<Json>,
+    ) -> impl Future<Output = Result<Option<Content>, LockError>> + Send;
+
+    /// The body has failed.
+    fn undo(self, lease: &LeaseInner) -> impl Future<Output = ()> + Send;
+}
+
+/// The outcome of a call without a transaction. The nodes have looked before they granted the lock.
+#[derive(Debug)]
+pub struct Nodes;
+
+impl Outcome for Nodes {
+    const HAS_TRANSACTION: bool = false;
+
+    type Open = (Self, ());
+
+    fn find(self, _: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+        ready(Ok((self, ())))
+    }
+}
+
+impl Store for Nodes {
+    const COMMITS: bool = false;
+
+    fn store(
+        self,
+        lease: &LeaseInner,
+        json: Option<Json>,
+    ) -> impl Future<Output = Result<Option<Content>, LockError>> + Send {
+        let name = lease.options.name;
+        if let Some(Err(reason)) = &json
+            && let Some(left_out) = CALL_LINES.may_log(name, "no value")
+        {
+            tracing::error!(name, reason, left_out, "result not stored");
+        }
+        ready(Ok(json.map(|json| Content {
+            kind: json.as_ref().map_or(Kind::NoValue, |_| Kind::Value),
+            request_hash: lease.options.request_hash().map(Box::from),
+            payload: json.unwrap_or_else(String::into_bytes).into(),
+        })))
+    }
+
+    fn undo(self, _: &LeaseInner) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+}
+
+/// Why a body does not run.
+pub(super) enum NotRun {
+    Stored(Arc<Content>),
+    /// For a job that is done, this is `AlreadyDone`.
+    Error(LockError),
+}
+
+impl NotRun {
+    pub(super) fn new(not_acquired: NotAcquired, options: &LockOptions) -> Self {
+        match not_acquired {
+            NotAcquired::Done(Kept::Result(result)) => Self::Stored(result.content),
+            other => Self::Error(other.into_error(&options.first_key())),
+        }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        matches!(
+            self,
+            Self::Stored(_) | Self::Error(LockError::AlreadyDone { .. })
+        )
+    }
+
+    pub(super) fn replay<R: Replay>(
+        self,
+        options: &LockOptions,
+        replay: &R,
+    ) -> Result<R::Value, LockError> {
+        match self {
+            Self::Stored(content) => replay.read(options, &content),
+            Self::Error(error) => Err(error),
+        }
+    }
+}
+
+/// Reads the result of an earlier call. It is a codec for `remember`, and otherwise `()`.
+pub trait Replay {
+    type Value;
+
+    fn read(&self, options: &LockOptions, content: &Content) -> Result<Self::Value, LockError>;
+}
+
+/// Converts between the output of a body and its stored result. It is the same value as the [`Replay`].
+pub trait Value<T> {
+    fn write(&self, _: &T, _: &LeaseInner) -> Option<Json> {
+        None
+    }
+
+    fn output(&self, _: &LockOptions, _: &Content) -> Option<T> {
+        None
+    }
+}
+
+impl<T> Value<T> for () {}
+
+impl Replay for () {
+    type Value = Infallible;
+
+    fn read(&self, options: &LockOptions, _: &Content) -> Result<Infallible, LockError> {
+        Err(LockError::needs_remember(&options.first_key()))
+    }
+}
+
+/// How a call continues after it has begun.
+#[derive(Debug)]
+pub enum Begun<O, W> {
+    /// Its body runs.
+    Open(O),
+    /// It returns this value.
+    Replayed(W),
+}
+
+/// The output of a body that has run.
+#[derive(Debug)]
+pub struct Ran<T> {
+    pub(super) output: T,
+    /// Otherwise, the nodes have chosen the result of another run, and this is that one.
+    pub(super) is_fresh: bool,
+}
+
+impl<T> Ran<T> {
+    /// The output alone.
+    pub fn output(ran: Result<Self, LockError>) -> Result<T, LockError> {
+        Ok(ran?.output)
+    }
+}
+
+impl<T, E> Ran<Result<T, E>> {
+    /// The same with `on_replay`.
+    pub fn with_replay(
+        ran: Result<Self, LockError>,
+        on_replay: impl FnOnce(T) -> T,
+    ) -> Result<Result<T, E>, LockError> {
+        let Self { output, is_fresh } = ran?;
+        Ok(output.map(|value| if is_fresh { value } else { on_replay(value) }))
+    }
+}

@@ -9,11 +9,6 @@
 //!
 //! A clearing is a value like a result. The next caller that finds it runs its function.
 
-#![cfg_attr(
-    not(feature = "remember"),
-    allow(dead_code, reason = "only `remember` stores results")
-)]
-
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;

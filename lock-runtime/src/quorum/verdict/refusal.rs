@@ -72,11 +72,19 @@ fn objection(wanted: &Wanted, replies: &[Reply], may_fail: usize) -> Option<Lock
         let key = wanted.key.clone();
         match answer {
             Answer::Ahead(ahead) => {
-                let reason = format!("it is {ahead:.0?} later than the clocks of the lock nodes; correct the clock of this machine");
-                Some(LockError::InvalidTick { key, reason: reason.into() })
+                let fix = "correct the clock of this machine";
+                let reason =
+                    format!("it is {ahead:.0?} later than the clocks of the lock nodes; {fix}");
+                Some(LockError::InvalidTick {
+                    key,
+                    reason: reason.into(),
+                })
             }
             Answer::Full => Some(LockError::NodesFull { key }),
-Answer::Unreadable => Some(LockError::Unreadable { key, reason: unreadable(wanted).into() }),
+            Answer::Unreadable => Some(LockError::Unreadable {
+                key,
+                reason: unreadable(wanted).into(),
+            }),
             _ => None,
         }
     })

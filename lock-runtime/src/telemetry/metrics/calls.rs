@@ -11,10 +11,13 @@ use tokio::time::Instant;
 
 use super::catalogue::{
     ACQUISITIONS, CANCELLATIONS, HANDOVERS, HOLD, HOLD_RATIO, LAST_SUCCESS, LEADER_FAILURES,
-    LEADERS, LOSSES, OVERDUE, PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, WAIT, WAITERS,
+    LEADERS, LOSSES, OVERDUE, PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, TRANSACTIONS, WAIT,
+    WAITERS,
 };
 use super::{ByLabel, METADATA, count, introduce, observe, set};
-use crate::telemetry::{Cancellation, Loss, Outcome, RenewalOutcome, ResultOutcome};
+use crate::telemetry::{
+    Cancellation, Loss, Outcome, RenewalOutcome, ResultOutcome, TransactionOutcome,
+};
 use crate::util::time;
 
 /// The metrics of a manager, by the name of the function.
@@ -69,6 +72,7 @@ struct Series {
     losses: ByLabel,
     /// Only functions with `remember` have these.
     results: OnceLock<ByLabel>,
+    transactions: OnceLock<ByLabel>,
     cancellations: ByLabel,
     releases_failed: Arc<Key>,
     waiters: Arc<Key>,
@@ -109,6 +113,7 @@ impl CallMetrics {
             losses: ByLabel::new(LOSSES, &label, "reason", Loss::LABELS),
             cancellations: ByLabel::new(CANCELLATIONS, &label, "outcome", Cancellation::LABELS),
             results: OnceLock::new(),
+            transactions: OnceLock::new(),
             releases_failed: key(RELEASES_FAILED),
             waiters: key(WAITERS),
             handovers: key(HANDOVERS),
@@ -139,10 +144,10 @@ impl CallMetrics {
     }
 
     /// A call begins.
-    pub(crate) fn call(&self) -> Call {
+    pub(crate) fn call(&self) -> WaitingCall {
         let waiters = with_recorder(|recorder| recorder.register_gauge(&self.0.waiters, &METADATA));
         waiters.increment(1.0);
-        Call {
+        WaitingCall {
             waiters,
             named: self.clone(),
             began: time::now(),
@@ -165,10 +170,35 @@ impl CallMetrics {
 
     /// A function with `remember` is called.
     pub(crate) fn remembers(&self) {
-        if self.0.results.get().is_none() {
+        self.begin_once(&self.0.results, RESULTS, ResultOutcome::LABELS);
+    }
+
+    /// A function with `transaction` is called.
+    pub(crate) fn has_transaction(&self) {
+        self.begin_once(
+            &self.0.transactions,
+            TRANSACTIONS,
+            TransactionOutcome::LABELS,
+        );
+    }
+
+    fn begin_once(
+        &self,
+        series: &OnceLock<ByLabel>,
+        metric: &'static str,
+        labels: &'static [&'static str],
+    ) {
+        if series.get().is_none() {
             let label = Label::from_static_parts("name", self.0.name);
-            let results = || ByLabel::new(RESULTS, &label, "outcome", ResultOutcome::LABELS);
-            self.0.results.get_or_init(results).begin();
+            series
+                .get_or_init(|| ByLabel::new(metric, &label, "outcome", labels))
+                .begin();
+        }
+    }
+
+    pub(crate) fn transaction(&self, outcome: TransactionOutcome) {
+        if let Some(transactions) = self.0.transactions.get() {
+            transactions.count(outcome.label());
         }
     }
 
@@ -286,20 +316,24 @@ fn seconds(millis: u64) -> f64 {
 
 /// A call that asks for a lock. It is counted when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub(crate) struct WaitingCall {
     named: CallMetrics,
     waiters: Gauge,
     began: Instant,
     outcome: Outcome,
 }
 
-impl Call {
+impl WaitingCall {
+    pub(crate) fn metrics(&self) -> &CallMetrics {
+        &self.named
+    }
+
     pub(crate) fn ended(mut self, outcome: Outcome) {
         self.outcome = outcome;
     }
 }
 
-impl Drop for Call {
+impl Drop for WaitingCall {
     fn drop(&mut self) {
         let Series {
             acquisitions, wait, ..

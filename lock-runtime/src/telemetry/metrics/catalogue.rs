@@ -9,6 +9,7 @@ pub(super) const HOLD_RATIO: &str = "lock_hold_ratio";
 pub(super) const RENEWALS: &str = "lock_renewals_total";
 pub(super) const CANCELLATIONS: &str = "lock_cancellations_total";
 pub(super) const RESULTS: &str = "lock_results_total";
+pub(super) const TRANSACTIONS: &str = "lock_transactions_total";
 pub(super) const LOSSES: &str = "lock_losses_total";
 pub(super) const RELEASES_FAILED: &str = "lock_releases_failed_total";
 pub(super) const WAITERS: &str = "lock_waiters";
@@ -41,6 +42,7 @@ pub(super) fn describe() {
             RESULTS,
             "Calls with remember, by what happened to their result",
         ),
+        (TRANSACTIONS, "Calls with a transaction, by outcome"),
         (LEADER_FAILURES, "Failed tasks of a leader with restart"),
         (HANDOVERS, "Locks handed over within the process"),
         (

@@ -17,7 +17,7 @@ use metrics::{Key, Label, Level, Metadata, with_recorder};
 use super::{QuorumOutcome, report};
 use catalogue::ATTEMPTS;
 
-pub(crate) use calls::{CallMetrics, Meters, count_refused};
+pub(crate) use calls::{CallMetrics, Meters, WaitingCall, count_refused};
 pub(crate) use nodes::{NodeMeter, watch};
 
 static METADATA: Metadata<'static> =

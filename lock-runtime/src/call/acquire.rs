@@ -1,0 +1,114 @@
+//! The first step of a call: checks its options, and acquires its lock.
+
+use std::sync::Arc;
+
+use super::report::log_acquisition;
+use super::shared_keys;
+use crate::error::LockError;
+use crate::jobs;
+use crate::lease::{Lease, current};
+use crate::manager::{LockRequest, ManagerInner};
+use crate::options::LockOptions;
+use crate::quorum::{NotAcquired, Origin, Schedule};
+use crate::telemetry::{self, WaitingCall};
+
+impl LockRequest {
+    /// Acquires the lock. Dropping the [`Lease`] releases it.
+    ///
+    /// Dropping the future at any point leaves nothing behind. But do not keep the future without polling it. When its
+    /// turn has come, it blocks the callers behind it.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError`] contains the reason.
+    pub async fn acquire(self) -> Result<Lease, LockError> {
+        let mut wait = Wait::default();
+        let lease = Box::pin(lease(&self, &mut wait)).await;
+        if let Some(counted) = wait.counted {
+            counted.ended(NotAcquired::outcome(&lease));
+        }
+        lease.map_err(|error| error.into_error(&self.options.first_key()))
+    }
+}
+
+/// The time of a call before its body.
+#[derive(Default)]
+pub(super) struct Wait {
+    /// How often the nodes were asked.
+    pub(super) attempts: u32,
+    pub(super) counted: Option<WaitingCall>,
+}
+
+pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Lease, NotAcquired> {
+    // What a `match` reads stays in the future until its end, so no `.await` is inside of one.
+    let lease = 'call: {
+        let manager = match request.find_manager() {
+            Ok(manager) => manager,
+            Err(error) => {
+                telemetry::count_refused(request.options.name);
+                break 'call Err(error.into());
+            }
+        };
+        let metrics = manager.meters.of(request.options.name);
+        wait.counted = Some(metrics.call());
+        if request.options.has_transaction {
+            metrics.has_transaction();
+        }
+        if request.options.remember.is_some() {
+            metrics.remembers();
+        } else if request.options.is_job() {
+            metrics.job(request.options.schedule.and_then(Schedule::period));
+            let checked = check(&manager, request.options.clone());
+            let job = jobs::call::acquire(&manager, checked, &metrics, &mut wait.attempts);
+            break 'call Box::pin(job).await;
+        }
+        let options = match check(&manager, request.options.clone()) {
+            Ok(options) => options,
+            Err(error) => break 'call Err(error.into()),
+        };
+        manager
+            .acquirer
+            .acquire(options, &metrics, &mut wait.attempts)
+            .await
+    };
+    log_acquisition(request.options.name, &lease, wait.attempts);
+    lease
+}
+
+/// Checks everything that can be checked without a request to a node.
+fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, LockError> {
+    let quorum = &manager.quorum;
+    if quorum.runtime.was_forked() {
+        return Err(LockError::NotConfigured {
+            reason: "this process was forked after its lock manager was built; build the manager after the fork".into(),
+        });
+    }
+    let mut options = options.checked(manager.max_ttl)?;
+    if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {
+        options.origin = Origin::Running;
+    }
+    for key in &options.keys {
+        if let Some(reason) = quorum.reserved(key) {
+            return Err(LockError::invalid_key(key, reason));
+        }
+        if let Some(lease) = current::find(|lease| lease.inner().holds(quorum, key)) {
+            return Err(LockError::AlreadyHeld {
+                key: key.clone(),
+                by: lease.inner().options.name,
+            });
+        }
+    }
+    // A permit protects no data, so it may end before the commit.
+    if options.permits.is_none()
+        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction)
+    {
+        let reason = format!(
+            "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",
+            outer.inner().options.name
+        );
+        return Err(LockError::invalid_call(&options.first_key(), reason));
+    }
+    shared_keys::check_braces(manager, &options)?;
+    shared_keys::check_functions(manager, &options);
+    Ok(options)
+}

@@ -1,0 +1,168 @@
+//! Runs the body of a call, and stops it if its lock or an enclosing one is lost.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
+
+use super::Guard;
+use crate::error::LockError;
+use crate::lease::Lease;
+use crate::lease::current::{self, Running};
+
+/// Panics if this code does not run under a lock. Use it in functions that must never be called without one.
+///
+/// It must be called in the body of a function under `#[distributed_lock]`, in the closure of [`LockRequest::run`], or
+/// in a future that they await. A spawned task does not count, because it can outlive the lock. A [`Lease`] that was
+/// acquired by hand does not count either.
+///
+/// # Panics
+///
+/// If no lock is held.
+///
+/// ```
+/// use std::time::Duration;
+/// use lock_runtime::{LockManager, assert_held};
+///
+/// async fn write_balance() {
+///     assert_held();
+///     // …
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
+/// let locks = LockManager::in_memory();
+/// locks.lock("account:1").ttl(Duration::from_secs(8)).run(|_| write_balance()).await?;
+/// # Ok(()) }
+/// ```
+#[track_caller]
+pub fn assert_held() {
+    let held = current::find(|lease| !lease.is_lost());
+    assert!(
+        held.is_some(),
+        "this code must only run under a distributed lock, but no valid lock is held: call it in the body of a function under \
+         #[distributed_lock] or of LockRequest::run, not in a task that the body spawns"
+    );
+}
+
+impl Guard {
+    /// Checks the lease before each poll of the body. So a process that was paused for too long does not run another
+    /// statement. The result marks the body as running.
+    fn enter(&self) -> Result<(Vec<Running>, Running), LockError> {
+        let enclosing = self
+            .enclosing
+            .as_deref()
+            .into_iter()
+            .flatten()
+            .map(|Guarded(lease)| lease);
+        let held = self.held().inner();
+        for lock in enclosing.clone().chain([self.held()]) {
+            if let Some(end) = held.is_stopped_by(lock.inner()) {
+                return Err(self.report_stop(lock.inner(), end));
+            }
+        }
+        Ok((
+            enclosing.map(Running::enter).collect(),
+            Running::enter(self.held()),
+        ))
+    }
+
+    /// Call this while the body is pending. It wakes the task when the lease is lost, or returns the error if it is.
+    fn watch(&self, cx: &mut Context<'_>) -> Poll<LockError> {
+        let lease = self.held().inner();
+        // In this order, no loss can be missed.
+        lease.wake_at_end(cx);
+        match lease.is_stopped_by(lease) {
+            None => Poll::Pending,
+            Some(end) => Poll::Ready(self.report_stop(lease, end)),
+        }
+    }
+}
+
+/// Runs a guarded body. It is compiled for each body again, so it is short.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "it has no name outside")]
+#[must_use = "futures do nothing unless you `.await` or poll them"]
+pub struct Run<'a, F> {
+    pub(super) guard: &'a mut Guard,
+    /// `None`: it has ended, or was stopped.
+    pub(super) body: Option<Pin<&'a mut F>>,
+}
+
+impl<F: Future> Future for Run<'_, F> {
+    type Output = Result<F::Output, LockError>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        let span = this.guard.span.clone();
+        let _inside = span.enter();
+        let running = match this.guard.enter() {
+            Ok(running) => running,
+            Err(error) => {
+                this.body = None;
+                return Poll::Ready(Err(error));
+            }
+        };
+        let Some(body) = &mut this.body else {
+            unreachable!("a future is not polled after its end");
+        };
+        let polled = body.as_mut().poll(cx);
+        drop(running);
+        let ended = match polled {
+            Poll::Ready(output) => Ok(output),
+            Poll::Pending => Err(ready!(this.guard.watch(cx))),
+        };
+        this.body = None;
+        Poll::Ready(ended)
+    }
+}
+
+/// A cancelled call drops its body next, and then the guard. Until then, the body counts as running, so that its `Drop`
+/// can call [`assert_held`].
+impl<F> Drop for Run<'_, F> {
+    fn drop(&mut self) {
+        if self.body.is_some() {
+            self.guard.report_cancellation();
+            self.guard.cancelled = Some(Running::enter(self.guard.held()));
+        }
+    }
+}
+
+/// The lease of a body. It ends with the last body that runs under it, even if a body has stored a clone of it.
+#[derive(Debug)]
+pub(super) struct Guarded(pub(super) Arc<Lease>);
+
+impl Guarded {
+    pub(super) fn join(lease: Arc<Lease>) -> Self {
+        lease.inner().functions.fetch_add(1, Ordering::AcqRel);
+        Self(lease)
+    }
+
+    pub(super) fn new(lease: Lease) -> Result<Self, LockError> {
+        match lease.inner().guard() {
+            Ok(()) => Ok(Self::join(Arc::new(lease))),
+            Err(end) => Err(lease.inner().unused_error(end)),
+        }
+    }
+}
+
+impl Drop for Guarded {
+    fn drop(&mut self) {
+        if self.0.inner().functions.fetch_sub(1, Ordering::AcqRel) == 1 {
+            drop(self.0.inner().release());
+        }
+    }
+}
+
+/// The lease for `lease = name`. It belongs to the innermost guarded body that runs on this thread now.
+///
+/// # Panics
+///
+/// Outside of a guarded body, where the attribute never calls it.
+#[doc(hidden)]
+#[must_use]
+pub fn running_lease() -> Arc<Lease> {
+    match current::find(|_| true) {
+        Some(lease) => lease,
+        None => unreachable!("the attribute binds the lease inside of the body that it guards"),
+    }
+}

@@ -1,0 +1,132 @@
+//! The outcome of `transaction`: the table says whether the work is done, and a success is a commit with its receipt.
+
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+use tokio::sync::oneshot;
+
+use super::{Json, NotRun, Outcome, Store};
+use crate::database::claim::{Claimed, claim};
+use crate::database::commit::{commit, roll_back};
+use crate::database::receipt::{self, Done};
+use crate::database::rows::Rows;
+use crate::database::{Database, Isolation, Session};
+use crate::error::LockError;
+use crate::lease::LeaseInner;
+use crate::node::Content;
+use crate::telemetry::{CALL_LINES, SETTING_LINES};
+
+/// The arguments `database` and `isolation`.
+#[derive(Debug)]
+pub struct Table<'a, D>(&'a D, Option<Isolation>);
+
+/// The outcome of a call with this database.
+pub fn table<D: Database>(database: &D, isolation: Option<Isolation>) -> Table<'_, D> {
+    Table(database, isolation)
+}
+
+impl<D: Database> Outcome for Table<'_, D> {
+    const HAS_TRANSACTION: bool = true;
+
+    type Open = (Transaction<D::Session>, Lent<D::Session>);
+
+    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+        let (name, key) = (lease.options.name, lease.options.first_key());
+        warn_of_missing_receipt(lease);
+        // A call that waits for its lock needs no room for this.
+        Box::pin(async move {
+            let claimed =
+                match select(pin!(claim(self.0, self.1, lease)), pin!(lease.ended())).await {
+                    Either::Left((claimed, _)) => claimed,
+                    Either::Right((end, _)) => Err(lease.unused_error(end)),
+                };
+            match claimed.map_err(NotRun::Error)? {
+                Claimed::Open(open, rows) => {
+                    let (sender, session) = oneshot::channel();
+                    Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
+                }
+                Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
+                Claimed::Done(Done::Run(run)) => {
+                    if let Some(left_out) = CALL_LINES.may_log(name, "receipt") {
+                        tracing::warn!(
+                            name,
+                            left_out,
+                            "job skipped: Redis has no record of its run, but the database has a receipt"
+                        );
+                    }
+                    Err(NotRun::Error(LockError::already_done(&key, run)))
+                }
+            }
+        })
+    }
+}
+
+/// An open transaction. If it is dropped, its session rolls back.
+#[derive(Debug)]
+pub struct Transaction<S> {
+    rows: Rows,
+    session: oneshot::Receiver<S>,
+}
+
+/// The session, while the function has it. Dropping this returns it to the transaction.
+#[derive(Debug)]
+pub struct Lent<S>(Option<(S, oneshot::Sender<S>)>);
+
+impl<S: Session> Lent<S> {
+    pub fn connection(&mut self) -> &mut S::Connection {
+        match &mut self.0 {
+            Some((session, _)) => session.connection(),
+            None => unreachable!("only `drop` takes the session"),
+        }
+    }
+}
+
+impl<S> Drop for Lent<S> {
+    fn drop(&mut self) {
+        if let Some((session, transaction)) = self.0.take() {
+            drop(transaction.send(session));
+        }
+    }
+}
+
+impl<S: Session> Store for Transaction<S> {
+    const COMMITS: bool = true;
+
+    async fn store(
+        mut self,
+        lease: &LeaseInner,
+        json: Option<Json>,
+    ) -> Result<Option<Content>, LockError> {
+        let Ok(mut session) = self.session.try_recv() else {
+            let (key, reason) = (
+                lease.options.first_key(),
+                "the function has kept its connection".into(),
+            );
+            return Err(LockError::TransactionRefused { key, reason });
+        };
+        commit(&mut session, &self.rows, lease, json)
+            .await
+            .map(|()| None)
+    }
+
+    async fn undo(mut self, lease: &LeaseInner) {
+        if let Ok(mut session) = self.session.try_recv() {
+            roll_back(lease, &mut session).await;
+        }
+    }
+}
+
+fn warn_of_missing_receipt(lease: &LeaseInner) {
+    let options = &lease.options;
+    let mut all = lease.chain().skip(1).map(|lease| &lease.options);
+    if !receipt::is_written(options)
+        && let Some(outer) = all.find(|outer| outer.remember.is_some() || outer.is_job())
+        && SETTING_LINES.may_log(options.name, "no receipt").is_some()
+    {
+        tracing::warn!(
+            name = options.name,
+            outer = outer.name,
+            "a transaction runs inside a job or a function with remember, which gets no receipt and may repeat it; move `transaction` there"
+        );
+    }
+}

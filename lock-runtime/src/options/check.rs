@@ -1,0 +1,253 @@
+//! Checks the options of a call. `docs/attribute.md` has the table of conflicts, and a test holds this file to it.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::LockOptions;
+use crate::error::LockError;
+use crate::node::MOST_PERMITS;
+use crate::quorum::rules::validity;
+use crate::quorum::{Schedule, Tick};
+use crate::telemetry::SETTING_LINES;
+
+/// Nodes count in milliseconds, and a timer may be early by a tenth. More than a year is a mistake.
+const PERIODS: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(366 * 24 * 3600);
+const PERIOD_RULE: &str = "must be at least 100ms and at most a year";
+
+const NEEDS_RUNTIME: &str = "`on_cancel = finish` needs a tokio runtime; call the function in one, or use `on_cancel = stop`";
+const RESULT_WITH_KEYS: &str =
+    "`remember` works with one key; acquire the other locks around this call";
+const RESULT_WITH_HOLD: &str =
+    "`remember` already keeps the function from running again; remove hold_at_least";
+const BACKGROUND: &str = "a job or a result is stored by the release, so it has to be confirmed; remove `release = background`";
+const PERMIT_AROUND: &str = "take the permit around this call, under another key";
+const JOB_WITH_KEYS: &str =
+    "a job works with one key; use one lock for the job, and acquire the others around it";
+const JOB_WITH_HOLD: &str =
+    "the schedule already keeps the job from running again; remove hold_at_least";
+const RAISE_MAX_TTL: &str = "raise max_ttl in all services";
+
+impl LockOptions {
+    /// The runtime in which a function finishes.
+    pub(crate) fn callers_runtime(&self) -> Result<Handle, LockError> {
+        Handle::try_current().map_err(|_| LockError::invalid_call(&self.first_key(), NEEDS_RUNTIME))
+    }
+
+    /// Checks the options, and adapts them to the manager.
+    pub(crate) fn checked(mut self, max_ttl: Duration) -> Result<Self, LockError> {
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        let key = self.first_key();
+        if self.keys.is_empty() {
+            return Err(LockError::invalid_key(&key, "no key was given"));
+        }
+        for key in &self.keys {
+            if let Some(reason) = key.fault() {
+                return Err(LockError::invalid_key(key, reason));
+            }
+        }
+        if let Some(Schedule::Tick(Tick { number: None, .. })) = self.schedule {
+            let reason = "it is negative; use a number that grows, or a time after 1970".into();
+            return Err(LockError::InvalidTick { key, reason });
+        }
+        if let Some(reason) = self.fault_of_call() {
+            return Err(LockError::invalid_call(&key, reason));
+        }
+        if self.finishes {
+            self.callers_runtime()?;
+        }
+        if let Some((setting, reason)) = self.fault_of_times(max_ttl) {
+            let reason = reason.into();
+            return Err(LockError::InvalidTtl {
+                setting,
+                key,
+                reason,
+            });
+        }
+        let (name, ttl) = (self.name, self.ttl);
+        if ttl > max_ttl && SETTING_LINES.may_log(name, "ttl").is_some() {
+            tracing::warn!(
+                name,
+                ?ttl,
+                ?max_ttl,
+                "ttl is longer than max_ttl, so max_ttl is used, and the lock is renewed"
+            );
+        }
+        self.ttl = whole_millis(ttl.min(max_ttl));
+        Ok(self)
+    }
+
+    fn fault_of_call(&self) -> Option<String> {
+        let (remembers, life) = (self.remember.is_some(), self.result_life());
+        let hash = self
+            .remember
+            .as_ref()
+            .and_then(|it| it.request_hash.as_ref());
+        let needs_one_holder = [
+            (self.keys.len() > 1, "several keys"),
+            (remembers, "`remember`"),
+            (self.has_transaction, "`transaction`"),
+            (self.is_job(), "a schedule"),
+            (self.fenced, "`fenced`"),
+        ];
+        let other = needs_one_holder.into_iter().find(|(is_set, _)| *is_set);
+        Some(if let Some(Err(reason)) = self.cron.as_deref() {
+            reason.clone()
+        } else if self
+            .permits
+            .is_some_and(|permits| !(1..=MOST_PERMITS).contains(&permits))
+        {
+            format!("`permits` must be from 1 to {MOST_PERMITS}")
+        } else if let (Some(_), Some((_, other))) = (self.permits, other) {
+            format!("`permits` cannot be combined with {other}; {PERMIT_AROUND}")
+        } else if remembers && self.keys.len() > 1 {
+            RESULT_WITH_KEYS.into()
+        } else if remembers && !self.hold_at_least.is_zero() {
+            RESULT_WITH_HOLD.into()
+        } else if remembers && !PERIODS.contains(&life) {
+            format!("`remember` is {life:?}, but {PERIOD_RULE}")
+        } else if let Some(Err(error)) = hash {
+            format!("`request` cannot be serialized: {error}")
+        } else if self.releases_in_background && (remembers || self.is_job()) {
+            BACKGROUND.into()
+        } else {
+            return None;
+        })
+    }
+
+    /// The setting that is wrong, and why.
+    fn fault_of_times(&self, max_ttl: Duration) -> Option<(&'static str, String)> {
+        let (ttl, keep) = (self.ttl, self.hold_at_least);
+        let most = self.max_hold().unwrap_or(Duration::MAX);
+        let period = self.schedule.and_then(Schedule::period);
+        Some(if ttl.is_zero() {
+            ("ttl", "it is missing or too short; use seconds".into())
+        } else if ttl > max_ttl && !self.extend {
+            let fix = "let the lock be renewed (`extend`), use a shorter ttl";
+            (
+                "ttl",
+                format!("{ttl:?} is longer than max_ttl ({max_ttl:?}); {fix}, or {RAISE_MAX_TTL}"),
+            )
+        } else if validity::usable(whole_millis(ttl)).is_none() {
+            let cause = format!(
+                "clocks may differ by {:?} in that time",
+                validity::drift(ttl)
+            );
+            (
+                "ttl",
+                format!("{ttl:?} is too short, because {cause}; use seconds"),
+            )
+        } else if self.is_job() && self.keys.len() > 1 {
+            ("schedule", JOB_WITH_KEYS.into())
+        } else if self.is_job() && !keep.is_zero() {
+            ("hold_at_least", JOB_WITH_HOLD.into())
+        } else if let Some(every) = period.filter(|every| !PERIODS.contains(every)) {
+            (
+                "schedule",
+                format!("`every` is {every:?}, but {PERIOD_RULE}"),
+            )
+        } else if keep > max_ttl {
+            let cause = format!("hold_at_least ({keep:?}) is longer than max_ttl ({max_ttl:?})");
+            ("hold_at_least", format!("{cause}; {RAISE_MAX_TTL}"))
+        } else if most < ttl.min(max_ttl) {
+            let fix = "use a shorter ttl, or a longer max_hold";
+            (
+                "ttl",
+                format!("it is longer than max_hold ({most:?}); {fix}"),
+            )
+        } else if most < keep {
+            let cause = format!("hold_at_least ({keep:?}) is longer than max_hold ({most:?})");
+            (
+                "hold_at_least",
+                format!("{cause}; shorten hold_at_least, or raise max_hold"),
+            )
+        } else {
+            return None;
+        })
+    }
+}
+
+/// Nodes count in milliseconds.
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key::LockKey;
+
+    const MAX_TTL: Duration = Duration::from_secs(60);
+
+    fn options(keys: &[&str], ttl: Duration) -> LockOptions {
+        let keys = keys.iter().map(|key| LockKey::from(*key)).collect();
+        LockOptions {
+            ttl,
+            ..LockOptions::new(keys)
+        }
+    }
+
+    #[test]
+    fn a_ttl_is_checked_before_anything_is_sent() {
+        let check = |ttl| {
+            let options = LockOptions {
+                extend: false,
+                ..options(&["k"], ttl)
+            };
+            options.checked(MAX_TTL)
+        };
+        for ttl in [
+            Duration::ZERO,
+            Duration::from_nanos(1),
+            Duration::from_millis(2),
+            Duration::from_secs(61),
+            Duration::MAX,
+        ] {
+            let error = check(ttl).expect_err("an invalid TTL");
+            assert!(
+                matches!(error, LockError::InvalidTtl { .. }),
+                "{ttl:?}: {error}"
+            );
+        }
+        for millis in 3..=1000 {
+            let ttl = Duration::from_millis(millis);
+            assert_eq!(check(ttl).expect("a valid TTL").ttl, ttl);
+        }
+    }
+
+    #[test]
+    fn keys_are_sorted_and_unique() {
+        let options = options(&["b", "a", "b"], MAX_TTL).checked(MAX_TTL);
+        assert_eq!(
+            options.expect("valid keys").keys[..],
+            ["a".into(), "b".into()]
+        );
+    }
+
+    #[test]
+    fn invalid_keys_and_times_have_different_errors() {
+        for keys in [&[" "][..], &["a", ""], &[]] {
+            let error = options(keys, MAX_TTL).checked(MAX_TTL);
+            let error = error.expect_err("an invalid key");
+            assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        }
+        let second = Duration::from_secs(1);
+        let keeps = |hold_at_least, max_hold: Option<Duration>| LockOptions {
+            hold_at_least,
+            max_hold: max_hold.map(Box::new),
+            ..options(&["k"], second)
+        };
+        for options in [
+            options(&["k"], Duration::ZERO),
+            keeps(Duration::MAX, None),
+            keeps(second * 3, Some(second * 2)),
+            keeps(Duration::ZERO, Some(second / 2)),
+        ] {
+            let error = options.checked(MAX_TTL).expect_err("contradicting times");
+            assert!(matches!(error, LockError::InvalidTtl { .. }), "{error}");
+        }
+    }
+}
