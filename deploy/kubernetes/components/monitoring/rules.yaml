@@ -214,6 +214,17 @@ spec:
             summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the calls of {{ $labels.name }} are refused"
             description: "Before any node was asked: no nodes are configured, the key or the TTL is invalid, the caller holds this lock already, or the process shuts down."
             runbook_url: https://example.com/deploy/runbook.md#lockcallsrefused
+        - alert: LockDatabaseFailing
+          expr: |
+            sum by (namespace, job, name) (rate(lock_transactions_total{outcome=~"no_database|rolled_back|cannot_commit|commit_unknown"}[5m]))
+            / sum by (namespace, job, name) (rate(lock_transactions_total[5m])) > 0.05
+          for: 2m
+          labels:
+            severity: page
+          annotations:
+            summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the transactions of {{ $labels.name }} fail in the database"
+            description: "The database is down, overloaded or wrongly set up. These calls get 503 or 500, and a commit without an answer may have succeeded."
+            runbook_url: https://example.com/deploy/runbook.md#lockdatabasefailing
         - alert: LockKeyInDoubt
           expr: |
             sum by (namespace, job, name) (

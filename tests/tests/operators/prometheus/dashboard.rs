@@ -136,6 +136,7 @@ fn the_dashboard_shows_the_important_metrics() {
         "lock_node_up",
         "lock_node_votes",
         "lock_acquisitions_total",
+        "lock_transactions_total",
         "lock_wait_seconds_bucket",
         "lock_hold_seconds_bucket",
         "lock_hold_ratio_bucket",

@@ -55,6 +55,7 @@ fn documented_metrics() -> Metrics {
 async fn the_docs_match_the_emitted_telemetry_and_keys_only_appear_at_debug_level() {
     let (recorder, nodes) = run_everything().await;
     super::payments::cause_every_outcome().await;
+    super::endings::check_each(&recorder).await;
     check_metrics(&nodes);
     check_spans(&recorder);
     check_events(&recorder);

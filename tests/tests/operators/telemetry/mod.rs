@@ -2,6 +2,7 @@
 
 mod call_metrics;
 mod docs_tables;
+mod endings;
 mod metrics_recorder;
 mod node_metrics;
 mod payments;
