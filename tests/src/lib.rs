@@ -11,6 +11,7 @@
 
 pub mod allocator;
 pub mod cancel;
+pub mod conflicts;
 pub mod effort;
 pub mod http;
 pub mod leftovers;

@@ -28,8 +28,6 @@ fn bad_input_gets_one_sentence_and_its_status() {
         ("$RUN --permits 1025 -- echo ran", 64, "from 1 to 1024"),
         ("$RUN --permits 2 --key l -- echo ran", 64, "one --key"),
         ("$RUN --permits 2 --every 1h -- true", 64, "--permits"),
-        ("$RUN --permits 2 --tick 1 -- true", 64, "--permits"),
-        ("$RUN --permits 2 --cron @daily -- true", 64, "--permits"),
         ("$RUN --permits 2 -- lockctl list", 64, "--pass-nodes"),
         ("lockctl release k --permit 1024", 64, "0..=1023"),
         ("lockctl rerun k --permit 1", 64, "--permit"),
@@ -133,4 +131,28 @@ fn the_documented_unit_signals_only_lockctl_and_has_valid_flags() {
     let (flags, _) = start.unwrap().split_once(" -- ").unwrap();
     let line = format!("{flags} -- no-such-program");
     assert_status(shell("memory()", &line), 127);
+}
+
+#[test]
+fn it_refuses_exactly_the_pairs_of_the_table() {
+    let fleet = lock_tests::Fleet::start(1);
+    let site = Site { fleet };
+    let flag = |setting| match setting {
+        "keys" => Some("--key other"),
+        "hold_at_least" => Some("--hold-at-least 10ms"),
+        "max_hold" => Some("--max-hold 1m"),
+        "extend = false" => Some("--no-extend"),
+        "permits" => Some("--permits 2"),
+        "cron" => Some("--cron @hourly"),
+        "every" => Some("--every 1h"),
+        "tick" => Some("--tick 1"),
+        _ => None,
+    };
+    for (key, (pair, is_refused)) in lock_tests::conflicts::pairs(false).into_iter().enumerate() {
+        if let [Some(one), Some(other)] = pair.map(flag) {
+            let line =
+                format!("lockctl run --key k{key} --ttl 30s --wait 30s {one} {other} -- true");
+            site.assert(&line, if is_refused { 64 } else { 0 });
+        }
+    }
 }

@@ -3,6 +3,7 @@
 mod attribute;
 mod bad_input;
 mod braces;
+mod conflicts;
 mod dropped_manager;
 mod extremes;
 mod functions;
