@@ -15,7 +15,17 @@ pub(crate) async fn attempt(db: &PgPool, payment: &Payment) -> Result<Option<Rec
         "RETURNING request = $2, began > now() - interval '5 hours', (SELECT receipt FROM bookings WHERE id = $1)",
     ));
     let request = serde_json::to_string(payment)?;
-    let row = upsert.bind(&payment.id).bind(request).fetch_one(db).await;
+    let row = async {
+        // The pool can return a connection with an open transaction, which a single statement would not commit.
+        let mut tx = db.begin().await?;
+        let row = upsert
+            .bind(&payment.id)
+            .bind(request)
+            .fetch_one(&mut *tx)
+            .await?;
+        tx.commit().await.map(|()| row)
+    };
+    let row = row.await;
     let (is_same, is_recent, receipt): (bool, bool, Option<String>) = row.context(Refusal(503))?;
     ensure!(is_same, Refusal(422));
     if let Some(receipt) = receipt {
@@ -35,7 +45,6 @@ pub(crate) async fn attempt(db: &PgPool, payment: &Payment) -> Result<Option<Rec
 pub(crate) async fn begin_charge(db: &PgPool, payment: &Payment) -> Result<()> {
     let update = "UPDATE attempts SET charge_began = now() WHERE id = $1 AND charge_began IS NULL";
     let update = sqlx::query(update).bind(&payment.id);
-    // The pool can return a connection with an open transaction, which a single statement would not commit.
     let mut tx = db.begin().await?;
     let is_first = update.execute(&mut *tx).await?.rows_affected() == 1;
     tx.commit().await?;

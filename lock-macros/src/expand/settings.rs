@@ -102,6 +102,14 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
             args.ttl.span(),
             has_transaction.to_token_stream(),
         );
+        let is_schedule = |tree| {
+            ["cron", "every", "tick", "around_job"]
+                .iter()
+                .any(|name| is_name(&tree, name))
+        };
+        if body.clone().into_iter().any(is_schedule) {
+            set("around_job", args.ttl.span(), TokenStream::new());
+        }
     }
     settings
 }

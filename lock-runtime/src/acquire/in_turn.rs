@@ -1,4 +1,4 @@
-//! A transaction inside another lock needs its own lock and its turn. It never keeps one of them while it waits for the other.
+//! A transaction inside another lock needs its own lock and its turn. It does not queue for one of them while it has the other.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,6 +17,9 @@ use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
 
 const WAY_OUT: &str = "await the transactions one after the other, and start none in the loop over a `buffer_unordered` of them";
+
+/// A call that has waited for its lock skips the queue, and keeps that lock for at most this time. Otherwise, a busy key would starve it.
+const KEEPS_LOCK: Duration = Duration::from_secs(1);
 
 /// The innermost lock around a call that has to take turns.
 pub(super) struct Enclosed(Arc<LeaseInner>);
@@ -58,7 +61,7 @@ impl Wish<'_> {
             let began = self.acquirer.quorum.runtime.now();
             let turn = match kept.take() {
                 Some(turn) => turn,
-                None => self.transaction_turn(shared).await?,
+                None => self.transaction_turn(shared, function.is_some()).await?,
             };
             // `wait` is for the lock alone.
             if let Until::Deadline(end) = self.until {
@@ -81,7 +84,7 @@ impl Wish<'_> {
             }
             drop(turn);
             let grants = self.acquire(attempts).await?;
-            if let Some(turn) = shared.turns().try_now() {
+            if let Ok(turn) = timeout(KEEPS_LOCK, shared.turns().wait(true)).await {
                 break (grants, turn);
             }
             for (in_queue, grant) in grants {
@@ -94,12 +97,17 @@ impl Wish<'_> {
         })
     }
 
-    /// The time begins again whenever another transaction gets its turn, so a long batch passes.
-    async fn transaction_turn(&self, shared: &LeaseInner) -> Result<TransactionTurn, LockError> {
+    /// The time begins again whenever another transaction gets its turn, so a long batch passes. `has_lock`: another
+    /// attribute of the function keeps its lock meanwhile.
+    async fn transaction_turn(
+        &self,
+        shared: &LeaseInner,
+        has_lock: bool,
+    ) -> Result<TransactionTurn, LockError> {
         let options = self.options;
         let (turns, patience, outer) = (shared.turns(), options.patience(), shared.options.name);
         let refused = pin!(self.acquirer.quorum.lifecycle.refuses(options.origin));
-        let waiting = pin!(turns.wait());
+        let waiting = pin!(turns.wait(has_lock));
         let mut waiting = select(waiting, refused);
         let mut stalled = Duration::ZERO;
         while stalled < patience {

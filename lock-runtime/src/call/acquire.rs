@@ -66,6 +66,11 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             Ok(options) => options,
             Err(error) => break 'call Err(error.into()),
         };
+        if request.options.is_around_job {
+            let around =
+                jobs::call::acquire_around(&manager, options, &metrics, &mut wait.attempts);
+            break 'call Box::pin(around).await;
+        }
         manager
             .acquirer
             .acquire(options, &metrics, &mut wait.attempts)

@@ -2,6 +2,8 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -48,7 +50,22 @@ pub(super) fn no_answer(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
-/// Waits for a connection, and goes to the end of the pool's queue once, at a random time. `wait` returns `None` after its time.
+/// How many waits for a connection there are in this process.
+static WAITS: AtomicUsize = AtomicUsize::new(0);
+
+/// The first waits are never interrupted, because their connections may be slow to open.
+const FIRST_WAITS: usize = 32;
+
+struct CountedWait;
+
+impl Drop for CountedWait {
+    fn drop(&mut self) {
+        WAITS.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Waits for a connection. Behind many other calls, it goes to the end of the pool's queue once, at a random time. `wait` returns
+/// `None` after its time.
 ///
 /// With equal limits, each caller of an overloaded pool would give up just when it gets its connection. The pool then closes that
 /// connection, and serves no call at all. The random time is exponential, so the first caller has time left in any overload.
@@ -56,9 +73,13 @@ pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
     limit: Duration,
     wait: impl Fn(Duration) -> F,
 ) -> Option<T> {
+    let (earlier, _counted) = (WAITS.fetch_add(1, Relaxed), CountedWait);
     let share = f64::from(random().unwrap_or(0).max(1)) / f64::from(u32::MAX);
     let first = Duration::try_from_secs_f64(limit.as_secs_f64() * (0.5 - share.ln() / 8.0));
-    let first = first.unwrap_or(limit).min(limit);
+    let first = first
+        .ok()
+        .filter(|_| earlier >= FIRST_WAITS)
+        .map_or(limit, |first| first.min(limit));
     match wait(first).await {
         None if first < limit => wait(limit.saturating_sub(first)).await,
         ended => ended,

@@ -41,14 +41,7 @@ pub(crate) async fn acquire(
         Some(reports) => reports.admit(checked)?,
         None => checked?,
     };
-    let inner_call = InnerCall::begin(&options);
-    if inner_call.is_some() {
-        // The holder may be an earlier run of the outer job that was killed. Its last renewal may still have been on its way.
-        let margin = drift(options.ttl).saturating_add(manager.quorum.node_timeout);
-        options.wait = options
-            .wait
-            .map(|wait| wait.max(options.ttl.saturating_add(margin)));
-    }
+    let inner_call = begin_inside_job(manager, &mut options);
     let runtime = &manager.quorum.runtime;
     let began = runtime.now();
     metrics.first_overdue(|| options.first_overdue(manager.quorum.wall_clock.now()));
@@ -81,17 +74,39 @@ pub(crate) async fn acquire(
         }
         Err(error) => Err(error),
     };
-    if let Some(inner_call) = inner_call {
-        report_to_outer_jobs(inner_call, call.options.name, &acquired);
-    }
+    report_to_outer_jobs(inner_call, call.options.name, &acquired);
     acquired
 }
 
+/// Acquires the lock of a later attribute of a job. If that lock is not acquired, the job has work left too.
+pub(crate) async fn acquire_around(
+    manager: &ManagerInner,
+    mut options: LockOptions,
+    metrics: &CallMetrics,
+    attempts: &mut u32,
+) -> Result<Lease, NotAcquired> {
+    let (name, inner_call) = (options.name, begin_inside_job(manager, &mut options));
+    let acquired = manager.acquirer.acquire(options, metrics, attempts).await;
+    report_to_outer_jobs(inner_call, name, &acquired);
+    acquired
+}
+
+/// `None`: the call is in no other job.
+fn begin_inside_job(manager: &ManagerInner, options: &mut LockOptions) -> Option<InnerCall> {
+    let inner_call = InnerCall::begin(options)?;
+    // The holder may be an earlier run of the outer job that was killed. Its last renewal may still have been on its way.
+    let margin = drift(options.ttl).saturating_add(manager.quorum.node_timeout);
+    let least = options.ttl.saturating_add(margin);
+    options.wait = options.wait.map(|wait| wait.max(least));
+    Some(inner_call)
+}
+
 fn report_to_outer_jobs(
-    call: InnerCall,
+    call: Option<InnerCall>,
     name: &'static str,
     acquired: &Result<Lease, NotAcquired>,
 ) {
+    let Some(call) = call else { return };
     match acquired {
         Ok(lease) => call.run_under(lease.inner()),
         Err(NotAcquired::Refused(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {

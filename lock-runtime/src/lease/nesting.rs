@@ -123,6 +123,7 @@ impl LeaseInner {
     pub(crate) fn turns(&self) -> &Arc<Turns> {
         self.nesting.turns.get_or_init(|| {
             Arc::new(Turns {
+                queue: Semaphore::new(1),
                 free: Semaphore::new(1),
                 taken: AtomicUsize::new(0),
             })
@@ -133,6 +134,8 @@ impl LeaseInner {
 /// A transaction also claims the rows of its enclosing locks. Without turns, the transactions under one lock would displace each other.
 #[derive(Debug)]
 pub(crate) struct Turns {
+    /// Only the first caller of this queue waits for `free`, so a caller that skips the queue is at least second.
+    queue: Semaphore,
     free: Semaphore,
     taken: AtomicUsize,
 }
@@ -142,27 +145,23 @@ pub(crate) struct Turns {
 pub(crate) struct TransactionTurn(Arc<Turns>);
 
 impl Turns {
-    pub(crate) async fn wait(self: &Arc<Self>) -> TransactionTurn {
+    pub(crate) async fn wait(self: &Arc<Self>, skips_queue: bool) -> TransactionTurn {
+        let _first = if skips_queue {
+            None
+        } else {
+            self.queue.acquire().await.ok()
+        };
         // The semaphore is never closed.
         if let Ok(permit) = self.free.acquire().await {
             permit.forget();
         }
-        self.take()
-    }
-
-    pub(crate) fn try_now(self: &Arc<Self>) -> Option<TransactionTurn> {
-        self.free.try_acquire().ok()?.forget();
-        Some(self.take())
+        self.taken.fetch_add(1, SeqCst);
+        TransactionTurn(Arc::clone(self))
     }
 
     /// How many transactions have had their turn.
     pub(crate) fn taken(&self) -> usize {
         self.taken.load(SeqCst)
-    }
-
-    fn take(self: &Arc<Self>) -> TransactionTurn {
-        self.taken.fetch_add(1, SeqCst);
-        TransactionTurn(Arc::clone(self))
     }
 }
 

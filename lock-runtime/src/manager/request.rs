@@ -101,6 +101,13 @@ impl<R> LockRequest<R> {
         self
     }
 
+    /// For the attribute: an earlier attribute of the same function has a schedule.
+    #[doc(hidden)]
+    pub fn around_job(mut self) -> Self {
+        self.options.is_around_job = true;
+        self
+    }
+
     /// If this process dies, the nodes free the lock after this time. Required.
     ///
     /// If it is longer than `max_ttl` of the manager, `max_ttl` is used, because the lock is renewed. Without renewal,

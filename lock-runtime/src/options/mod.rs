@@ -34,6 +34,8 @@ pub(crate) struct LockOptions {
     /// The body cannot reach its lease, so it has no point of no return.
     pub(crate) hides_lease: bool,
     pub(crate) body: Body,
+    /// An earlier attribute of the same function has a schedule.
+    pub(crate) is_around_job: bool,
     pub(crate) fenced: bool,
     /// The function returns when its release is queued.
     pub(crate) releases_in_background: bool,
@@ -123,6 +125,7 @@ impl LockOptions {
             has_transaction: false,
             hides_lease: false,
             body: Body::Code,
+            is_around_job: false,
             fenced: false,
             releases_in_background: false,
             permits: None,

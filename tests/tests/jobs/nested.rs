@@ -25,7 +25,32 @@ async fn with_cron() {
     work().await;
 }
 
+#[distributed_lock(key = "tenant", ttl = "30s", tick = FIRST)]
+#[distributed_lock(key = "inner", ttl = "30s", on_busy = skip)]
+async fn with_second_attribute() {
+    work().await;
+}
+
 const KINDS: [&str; 4] = ["tick", "every", "cron", "by hand"];
+
+#[tokio::test(start_paused = true)]
+async fn the_lock_of_a_second_attribute_counts_too() {
+    for is_renewed in [true, false] {
+        let locks = at_midnight();
+        let _held = locks
+            .lock("inner")
+            .ttl(TTL)
+            .extend(is_renewed)
+            .acquire()
+            .await
+            .unwrap();
+        let succeeded = succeeds(&locks, locks.scope(with_second_attribute())).await;
+        assert_eq!(
+            (succeeded, has_succeeded(&locks, "tenant").await),
+            (!is_renewed, !is_renewed)
+        );
+    }
+}
 
 async fn inner(kind: &str) {
     match kind {

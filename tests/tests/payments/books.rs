@@ -40,6 +40,11 @@ async fn one_of_eight_calls_may_charge_and_another_after_the_attempt_is_deleted(
 #[tokio::test]
 async fn rows_are_committed_even_if_the_connection_has_an_open_transaction() {
     let (postgres, db, payment) = attempted(1).await;
+    postgres.query("DELETE FROM attempts");
+    sqlx::raw_sql("BEGIN").execute(&db).await.unwrap();
+    attempt(&db, &payment).await.unwrap();
+    assert_eq!(postgres.query("SELECT count(*) FROM open_attempts"), "1");
+
     sqlx::raw_sql("BEGIN").execute(&db).await.unwrap();
     begin_charge(&db, &payment).await.unwrap();
     let in_doubt = "SELECT count(*) FROM open_attempts WHERE charge_began IS NOT NULL";

@@ -215,6 +215,26 @@ async fn a_cancelled_call_does_not_wipe_sqlite_in_memory() {
     }
 }
 
+#[tokio::test]
+async fn a_connection_that_is_slow_to_open_is_not_interrupted() {
+    let (postgres, _) = start().await;
+    let opened = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counter = opened.clone();
+    let options = PgPoolOptions::new().acquire_timeout(Duration::from_secs(16));
+    let options = options.after_connect(move |_, _| {
+        counter.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+        Box::pin(async {
+            tokio::time::sleep(Duration::from_secs(11)).await;
+            Ok(())
+        })
+    });
+    let db = options.connect_lazy(&postgres.url()).unwrap();
+    let keys: Vec<_> = (0..8).map(|key| key.to_string()).collect();
+    let calls = keys.iter().map(|key| alone().scope(deposit_on(&db, key)));
+    try_join_all(calls).await.unwrap();
+    assert_eq!(opened.load(std::sync::atomic::Ordering::SeqCst), 8);
+}
+
 /// Some bodies take all other connections. That would never end if a waiting call had one.
 #[distributed_lock(key = "account", ttl = "30s", wait = forever, database = db, transaction = tx)]
 async fn use_the_rest(db: &PgPool, call: u32) -> Result<(), Error> {

@@ -101,6 +101,28 @@ async fn a_call_that_waits_for_a_lock_has_no_turn() {
     a_call_waits_without_its_turn(stacked, "pay:1").await;
 }
 
+/// It keeps a lock meanwhile, and must not lose each lock that it wins.
+#[tokio::test]
+async fn a_call_that_has_waited_for_its_lock_skips_the_queue() {
+    async fn position(call: impl AsyncFn(&PgPool, u32) -> Result<i64, Error>, busy: &str) -> i64 {
+        let ((_postgres, db), locks) = (start().await, alone());
+        let held = locks.lock(busy).ttl(TTL).acquire().await.unwrap();
+        let leader = locks.lock("leader").ttl(TTL).run(|_| {
+            waiting(call(&db, 1), async {
+                let queue = join_all((2..30).map(|account| single(&db, account)));
+                waiting(queue, async { drop(held) }).await;
+            })
+        });
+        locks.scope(leader).await.unwrap().unwrap()
+    }
+    // On a very slow machine, the first call can give its lock back. The second one keeps the lock of its other attribute.
+    let positions = [
+        position(single, "account:1").await,
+        position(stacked, "pay:1").await,
+    ];
+    assert!(positions[0].min(positions[1]) < 10, "{positions:?}");
+}
+
 /// `buffer_unordered` leaves such futures, while the body of its loop runs.
 #[tokio::test]
 async fn a_transaction_that_is_not_polled_is_reported() {
