@@ -90,28 +90,20 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
             quote_spanned!(generated_at(manager.span())=> &#manager),
         );
     }
-    // Only an earlier attribute of the same function puts these names there.
-    if body
-        .clone()
-        .into_iter()
-        .any(|tree| is_name(&tree, "__lock_guard"))
-    {
-        let has_transaction = contains(body.clone(), "__lock_lent");
-        set(
-            "around_attribute",
-            args.ttl.span(),
-            has_transaction.to_token_stream(),
-        );
-        let is_schedule = |tree| {
-            ["cron", "every", "tick", "around_job"]
-                .iter()
-                .any(|name| is_name(&tree, name))
-        };
-        if body.clone().into_iter().any(is_schedule) {
-            set("around_job", args.ttl.span(), TokenStream::new());
-        }
-    }
+    settings.extend(stacking(body, args.ttl.span()));
     settings
+}
+
+/// Describes the earlier attributes of the same function. Only their expansion puts these names into the body.
+fn stacking(body: &TokenStream, position: Span) -> Option<TokenStream> {
+    let has = |name| body.clone().into_iter().any(|tree| is_name(&tree, name));
+    has("__lock_guard").then(|| {
+        let span = generated_at(position);
+        let has_transaction = contains(body.clone(), "__lock_lent");
+        let is_job = ["cron", "every", "tick", "around_job"].into_iter().any(has);
+        let job = is_job.then(|| quote_spanned!(span=> .around_job()));
+        quote_spanned!(span=> .around_attribute(#has_transaction) #job)
+    })
 }
 
 fn is_name(tree: &TokenTree, name: &str) -> bool {

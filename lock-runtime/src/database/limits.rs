@@ -74,12 +74,12 @@ pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
     wait: impl Fn(Duration) -> F,
 ) -> Option<T> {
     let (earlier, _counted) = (WAITS.fetch_add(1, Relaxed), CountedWait);
+    if earlier < FIRST_WAITS {
+        return wait(limit).await;
+    }
     let share = f64::from(random().unwrap_or(0).max(1)) / f64::from(u32::MAX);
     let first = Duration::try_from_secs_f64(limit.as_secs_f64() * (0.5 - share.ln() / 8.0));
-    let first = first
-        .ok()
-        .filter(|_| earlier >= FIRST_WAITS)
-        .map_or(limit, |first| first.min(limit));
+    let first = first.unwrap_or(limit).min(limit);
     match wait(first).await {
         None if first < limit => wait(limit.saturating_sub(first)).await,
         ended => ended,
