@@ -6,6 +6,7 @@
 //! All tests are one program, because many small programs take minutes longer to build.
 
 mod calls;
+mod deploy;
 mod jobs;
 mod lease;
 mod operators;

@@ -75,55 +75,59 @@ mod keys {
         server.command(&["CLUSTER", "KEYSLOT", key])
     }
 
-    #[tokio::test]
-    async fn any_text_is_a_valid_key_and_shares_its_slot_with_its_fencing_token() {
-        let server = cluster().await;
-        for prefix in PREFIXES {
-            let builder = || {
-                let builder = lock_tests::patient_builder();
-                let url = server.url().replacen("redis://", "redis+cluster://", 1);
-                builder.node(url).prefix(prefix)
-            };
-            let locks = builder().build().unwrap();
-            // Fencing tokens start with the time. This clock is far behind, so a larger token needs a second request.
-            let rival = builder().wall_clock(|| UNIX_EPOCH).build().unwrap();
-            for key in unusual_keys() {
-                let redis_key = format!("{prefix}{key}");
-                let request = |locks: &LockManager| locks.lock(&key).ttl(TTL).fenced(true);
-                let lease = request(&locks).wait(DEADLINE).acquire().await;
-                let lease = lease.unwrap_or_else(|error| panic!("{redis_key:?}: {error}"));
+    mod stress {
+        use super::*;
 
-                let keys = server.keys("*");
-                let [fence] = &keys
-                    .iter()
-                    .filter(|key| **key != redis_key)
-                    .collect::<Vec<_>>()[..]
-                else {
-                    panic!("not only {redis_key:?} and its fencing token: {keys:?}");
+        #[tokio::test]
+        async fn any_text_is_a_valid_key_and_shares_its_slot_with_its_fencing_token() {
+            let server = cluster().await;
+            for prefix in PREFIXES {
+                let builder = || {
+                    let builder = lock_tests::patient_builder();
+                    let url = server.url().replacen("redis://", "redis+cluster://", 1);
+                    builder.node(url).prefix(prefix)
                 };
-                assert_eq!(keys.len(), 2, "{redis_key:?} is missing: {keys:?}");
-                assert_eq!(
-                    slot(&server, fence),
-                    slot(&server, &redis_key),
-                    "{redis_key:?}"
-                );
+                let locks = builder().build().unwrap();
+                // Fencing tokens start with the time. This clock is far behind, so a larger token needs a second request.
+                let rival = builder().wall_clock(|| UNIX_EPOCH).build().unwrap();
+                for key in unusual_keys() {
+                    let redis_key = format!("{prefix}{key}");
+                    let request = |locks: &LockManager| locks.lock(&key).ttl(TTL).fenced(true);
+                    let lease = request(&locks).wait(DEADLINE).acquire().await;
+                    let lease = lease.unwrap_or_else(|error| panic!("{redis_key:?}: {error}"));
 
-                server.command::<()>(&["PEXPIRE", &redis_key, "30000"]);
-                lease.extend().await.expect("renewed");
-                assert!(server.pttl(&redis_key) > 30_000, "{redis_key:?}");
-                let busy = request(&rival).wait(Duration::ZERO).acquire().await;
-                let busy = busy.expect_err("held");
-                assert!(busy.is_busy(), "{redis_key:?}: {busy}");
-                assert_eq!(busy.key(), Some(&*key));
+                    let keys = server.keys("*");
+                    let [fence] = &keys
+                        .iter()
+                        .filter(|key| **key != redis_key)
+                        .collect::<Vec<_>>()[..]
+                    else {
+                        panic!("not only {redis_key:?} and its fencing token: {keys:?}");
+                    };
+                    assert_eq!(keys.len(), 2, "{redis_key:?} is missing: {keys:?}");
+                    assert_eq!(
+                        slot(&server, fence),
+                        slot(&server, &redis_key),
+                        "{redis_key:?}"
+                    );
 
-                let before = lease.fence();
-                lease.release().await.expect("released");
-                assert!(!server.exists(&redis_key), "{redis_key:?}");
-                let next = request(&rival).wait(DEADLINE).acquire().await;
-                let next = next.unwrap_or_else(|error| panic!("{redis_key:?}: {error}"));
-                assert!(next.fence() > before, "{redis_key:?}");
-                next.release().await.expect("released");
-                server.flush();
+                    server.command::<()>(&["PEXPIRE", &redis_key, "30000"]);
+                    lease.extend().await.expect("renewed");
+                    assert!(server.pttl(&redis_key) > 30_000, "{redis_key:?}");
+                    let busy = request(&rival).wait(Duration::ZERO).acquire().await;
+                    let busy = busy.expect_err("held");
+                    assert!(busy.is_busy(), "{redis_key:?}: {busy}");
+                    assert_eq!(busy.key(), Some(&*key));
+
+                    let before = lease.fence();
+                    lease.release().await.expect("released");
+                    assert!(!server.exists(&redis_key), "{redis_key:?}");
+                    let next = request(&rival).wait(DEADLINE).acquire().await;
+                    let next = next.unwrap_or_else(|error| panic!("{redis_key:?}: {error}"));
+                    assert!(next.fence() > before, "{redis_key:?}");
+                    next.release().await.expect("released");
+                    server.flush();
+                }
             }
         }
     }

@@ -4,11 +4,8 @@ mod check;
 mod check_permissions;
 mod force_release;
 mod inspect;
-mod kubernetes;
 mod logs;
 mod permits;
-mod prometheus;
-mod runbook;
 mod telemetry;
 
 use lock_runtime::{LockManager, LockManagerBuilder, NodeSpec, memory};
@@ -19,16 +16,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// A file or a folder of this repository.
-fn repository(path: &str) -> PathBuf {
+pub(crate) fn repository(path: &str) -> PathBuf {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).join(path)
 }
 
-fn read(path: &Path) -> String {
+pub(crate) fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// All documents of a YAML text. Python reads them, because the tests have no YAML parser of their own.
-fn parse_yaml(text: &str) -> Vec<Value> {
+pub(crate) fn parse_yaml(text: &str) -> Vec<Value> {
     const TO_JSON: &str = "
 import json, sys, yaml
 loader = getattr(yaml, 'CSafeLoader', yaml.SafeLoader)
@@ -39,7 +36,7 @@ json.dump([document for document in yaml.load_all(sys.stdin, loader) if document
 }
 
 /// Runs a program with this text as its standard input, and returns its output. Panics if the program fails.
-fn run_with_input(command: &mut Command, input: &str) -> String {
+pub(crate) fn run_with_input(command: &mut Command, input: &str) -> String {
     let name = command.get_program().display().to_string();
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = child.unwrap_or_else(|error| panic!("{name}: {error}"));
@@ -54,7 +51,9 @@ fn run_with_input(command: &mut Command, input: &str) -> String {
     text
 }
 
-fn builder_with(nodes: impl IntoIterator<Item = impl Into<NodeSpec>>) -> LockManagerBuilder {
+pub(crate) fn builder_with(
+    nodes: impl IntoIterator<Item = impl Into<NodeSpec>>,
+) -> LockManagerBuilder {
     let nodes = nodes.into_iter();
     nodes.fold(LockManager::builder(), LockManagerBuilder::node)
 }

@@ -1,6 +1,5 @@
 //! `on_cancel = finish` and `remember`: a payment survives a hang-up, and a retry gets the first answer.
 
-mod books;
 mod commands;
 mod example;
 mod finish;

@@ -227,41 +227,46 @@ async fn a_node_that_fills_up_during_the_function_still_records_its_success() {
     .await;
 }
 
-#[tokio::test]
-async fn a_flood_of_new_keys_stops_no_lock() {
-    let fleet = Fleet::of((0..3).map(|_| RedisServer::options().argument("--maxmemory", "16mb")));
-    let locks = &fleet.patient_manager().await;
-    let held = locks.lock("held").ttl(TTL).acquire().await.unwrap();
-    let value = &"x".repeat(30_000);
-    let flood = stream::iter(0..2000).map(|key| async move {
-        match pay(locks, &key.to_string(), value).await {
-            Ok(_) => Some(key),
-            Err(LockError::NodesFull { .. }) => None,
-            Err(error) => panic!("{error}"),
+mod stress {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_of_new_keys_stops_no_lock() {
+        let fleet =
+            Fleet::of((0..3).map(|_| RedisServer::options().argument("--maxmemory", "16mb")));
+        let locks = &fleet.patient_manager().await;
+        let held = locks.lock("held").ttl(TTL).acquire().await.unwrap();
+        let value = &"x".repeat(30_000);
+        let flood = stream::iter(0..2000).map(|key| async move {
+            match pay(locks, &key.to_string(), value).await {
+                Ok(_) => Some(key),
+                Err(LockError::NodesFull { .. }) => None,
+                Err(error) => panic!("{error}"),
+            }
+        });
+        let paid: Vec<_> = flood
+            .buffer_unordered(100)
+            .filter_map(std::future::ready)
+            .collect()
+            .await;
+        assert!((100..500).contains(&paid.len()), "{}", paid.len());
+        assert_eq!(locks.stats().acquired, paid.len() as u64 + 1);
+        held.extend().await.unwrap();
+        locks
+            .lock("plain")
+            .ttl(TTL)
+            .run(|_| async {})
+            .await
+            .unwrap();
+        locks
+            .lock("job")
+            .ttl(TTL)
+            .tick(1)
+            .run(|_| async {})
+            .await
+            .unwrap();
+        for key in paid {
+            assert!(pay(locks, &key.to_string(), "again").await.unwrap() == *value);
         }
-    });
-    let paid: Vec<_> = flood
-        .buffer_unordered(100)
-        .filter_map(std::future::ready)
-        .collect()
-        .await;
-    assert!((100..500).contains(&paid.len()), "{}", paid.len());
-    assert_eq!(locks.stats().acquired, paid.len() as u64 + 1);
-    held.extend().await.unwrap();
-    locks
-        .lock("plain")
-        .ttl(TTL)
-        .run(|_| async {})
-        .await
-        .unwrap();
-    locks
-        .lock("job")
-        .ttl(TTL)
-        .tick(1)
-        .run(|_| async {})
-        .await
-        .unwrap();
-    for key in paid {
-        assert!(pay(locks, &key.to_string(), "again").await.unwrap() == *value);
     }
 }

@@ -71,12 +71,14 @@ async fn one_manager_wins_each_round(contenders: usize) {
     );
 }
 
-mod heavy {
+mod crowded {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn three_contenders() {
         super::one_manager_wins_each_round(3).await;
     }
+}
 
+mod heavy {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn ten_contenders() {
         super::one_manager_wins_each_round(10).await;

@@ -332,7 +332,7 @@ async fn a_service_stops_in_time_although_the_database_does_not_answer() {
     assert_eq!(status.code(), Some(0));
 }
 
-mod heavy {
+mod crowded {
     use super::*;
 
     const STOCK: usize = 50;

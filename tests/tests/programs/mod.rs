@@ -9,12 +9,11 @@ mod examples_lock;
 mod examples_payments;
 mod examples_quickstart;
 mod harness;
-mod load;
 pub(crate) mod pages;
 
 /// Reads the last line of a program's output, such as `ticks=5 runs=5 skips=10`.
 #[track_caller]
-fn numbers(output: &[String]) -> Vec<(&str, i64)> {
+pub(crate) fn numbers(output: &[String]) -> Vec<(&str, i64)> {
     let last = output.last().expect("the program printed nothing");
     let numbers = last.split(' ').map(|word| {
         let (name, number) = word.split_once('=')?;

@@ -3,7 +3,6 @@
 mod certificates;
 mod cluster;
 mod connections;
-mod interop;
 mod managed;
 mod promotion;
 mod replicas;

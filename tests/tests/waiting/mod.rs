@@ -5,10 +5,12 @@ mod cancelled_at_random;
 mod fairness;
 mod handover;
 mod long_wait;
-mod memory;
 mod permits;
 mod queue;
 mod recipes;
 mod several_keys;
 mod soak;
+mod stress {
+    mod memory;
+}
 mod wakeups;

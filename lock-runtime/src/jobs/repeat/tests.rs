@@ -244,17 +244,21 @@ async fn simulate(zone: &'static str, after_gap: DateTime, mut day: Date, days: 
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn each_due_time_succeeds_once_in_the_weeks_when_the_offset_changes() {
-    for (zone, summer_time, winter_time) in ZONES {
-        for change in [summer_time.date(), winter_time] {
-            simulate(
-                zone,
-                summer_time,
-                change.saturating_sub(jiff::Span::new().days(5)),
-                12,
-            )
-            .await;
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_due_time_succeeds_once_in_the_weeks_when_the_offset_changes() {
+        for (zone, summer_time, winter_time) in ZONES {
+            for change in [summer_time.date(), winter_time] {
+                simulate(
+                    zone,
+                    summer_time,
+                    change.saturating_sub(jiff::Span::new().days(5)),
+                    12,
+                )
+                .await;
+            }
         }
     }
 }

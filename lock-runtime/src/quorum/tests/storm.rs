@@ -130,17 +130,21 @@ async fn storm(nodes: usize, clients: usize, rounds: usize, with_crash: bool) ->
     (none, several)
 }
 
-#[tokio::test(start_paused = true)]
-async fn one_of_many_gets_the_lock_even_if_a_crashed_client_has_the_first_node() {
-    for (nodes, clients) in [(3, 2), (3, 10), (5, 3), (5, 10)] {
-        for with_crash in [false, true] {
-            let (none, several) = storm(nodes, clients, 200, with_crash).await;
-            println!("{nodes} nodes, {clients} clients, crash {with_crash}: no winner {none}");
-            assert_eq!(several, 0);
-            assert!(
-                none <= 2,
-                "{nodes} nodes, {clients} clients: no winner {none}"
-            );
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_of_many_gets_the_lock_even_if_a_crashed_client_has_the_first_node() {
+        for (nodes, clients) in [(3, 2), (3, 10), (5, 3), (5, 10)] {
+            for with_crash in [false, true] {
+                let (none, several) = storm(nodes, clients, 200, with_crash).await;
+                println!("{nodes} nodes, {clients} clients, crash {with_crash}: no winner {none}");
+                assert_eq!(several, 0);
+                assert!(
+                    none <= 2,
+                    "{nodes} nodes, {clients} clients: no winner {none}"
+                );
+            }
         }
     }
 }

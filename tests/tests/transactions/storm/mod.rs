@@ -167,8 +167,10 @@ mod heavy {
         run(Setup::Pooler).await;
     }
 
-    #[tokio::test]
-    async fn both_versions_share_the_table_and_book_each_payment_once() {
-        run(Setup::BothVersions).await;
+    mod together {
+        #[tokio::test]
+        async fn both_versions_share_the_table_and_book_each_payment_once() {
+            super::run(super::Setup::BothVersions).await;
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Clients of two libraries increment counters in one file. Each reads the file, waits a moment, and writes all
 //! counters back. If two clients did this at the same time, an increment would be lost.
 
-use crate::servers::interop::client::{KEY, Library};
+use crate::deploy::interop::client::{KEY, Library};
 use lock_runtime::LockManager;
 use lock_tests::{DEADLINE, Fleet, eventually};
 use std::path::PathBuf;

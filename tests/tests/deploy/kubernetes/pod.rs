@@ -5,8 +5,8 @@
 //! are those of this machine, not of an image. The user owns no files here, so a container can only write to its
 //! volumes.
 
-use crate::operators::kubernetes::render::Rendered;
-use crate::operators::kubernetes::rules::values::{containers, list, number, text};
+use crate::deploy::kubernetes::render::Rendered;
+use crate::deploy::kubernetes::rules::values::{containers, list, number, text};
 use crate::operators::repository;
 use lock_tests::DEADLINE;
 use lock_tests::port::ReservedPort;

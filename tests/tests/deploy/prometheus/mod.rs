@@ -5,7 +5,7 @@ mod relabeling;
 mod rules;
 mod scrape;
 
-use super::{parse_yaml, read, repository};
+use crate::operators::{parse_yaml, read, repository};
 use serde_json::Value;
 use std::path::PathBuf;
 

@@ -84,7 +84,7 @@ impl Client {
         self.0.kill();
     }
 
-    /// Starts the same loop as [`crate::servers::interop::counters`] has for this library.
+    /// Starts the same loop as [`crate::deploy::interop::counters`] has for this library.
     pub(crate) fn start_counting(&mut self, ttl: Duration, file: &Path, index: usize) {
         let (ttl, file) = (ttl.as_millis(), file.display());
         self.0

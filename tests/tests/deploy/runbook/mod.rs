@@ -13,7 +13,7 @@ mod replace;
 mod resize;
 mod upgrade;
 
-use super::builder_with;
+use crate::operators::builder_with;
 use lock_runtime::{Lease, LockError, LockManager, LockManagerBuilder, Vote};
 use lock_tests::{DEADLINE, Fleet, RedisServer, eventually, eventually_async, ready};
 use std::cell::Cell;

@@ -1,7 +1,7 @@
 //! Real Redis servers with the settings, users and probes of the manifests.
 
-use crate::operators::kubernetes::pod::{Pod, ProbeResult, Secrets};
-use crate::operators::kubernetes::render::Rendered;
+use crate::deploy::kubernetes::pod::{Pod, ProbeResult, Secrets};
+use crate::deploy::kubernetes::render::Rendered;
 use crate::operators::run_with_input;
 
 use lock_runtime::{LockManager, LockManagerBuilder, Severity};

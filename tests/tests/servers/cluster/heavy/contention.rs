@@ -1,6 +1,6 @@
 //! Many tasks use the same locks while slots move and primaries are replaced.
 
-use super::TTL;
+use crate::servers::cluster::TTL;
 use lock_runtime::LockManager;
 use lock_tests::{Cluster, DEADLINE, Recorder, dropped_after, eventually};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ mod violations;
 
 pub(crate) use clients::PAYMENTS_SHUTDOWN;
 
-use crate::operators::kubernetes::render::{DIRECTORIES, Rendered, documented_overlay};
+use crate::deploy::kubernetes::render::{DIRECTORIES, Rendered, documented_overlay};
 use crate::operators::parse_yaml;
 use lock_runtime::{LockError, LockManager};
 use serde_json::Value;

@@ -1,5 +1,7 @@
 //! The three recipes and the services of `docs/payments.md`, as it prints or links them.
 
+mod books;
+
 use super::SECOND;
 use super::provider::{LIMIT, id};
 use super::service::{Backend, Service};
@@ -12,12 +14,12 @@ const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
 #[test]
 fn the_page_prints_the_code_that_is_tested() {
     let files = [
-        include_str!("../../recipes/pay.rs"),
-        include_str!("../../recipes/payment.rs"),
-        include_str!("../../recipes/axum.rs"),
-        include_str!("../../recipes/stop.rs"),
+        include_str!("../../../recipes/pay.rs"),
+        include_str!("../../../recipes/payment.rs"),
+        include_str!("../../../recipes/axum.rs"),
+        include_str!("../../../recipes/stop.rs"),
     ];
-    let blocks = include_str!("../../../docs/payments.md").split("```rust\n");
+    let blocks = include_str!("../../../../docs/payments.md").split("```rust\n");
     let blocks = blocks.skip(1).map(|rest| rest.split_once("```").unwrap().0);
     let items: Vec<_> = blocks.flat_map(|block| block.split("\n\n")).collect();
     assert_eq!(items.len(), 7);

@@ -1,9 +1,9 @@
 //! The example services with the settings of the manifests, from the first order to the shutdown.
 
-use crate::operators::kubernetes::node::{Node, SECRETS, lock_nodes, manager};
-use crate::operators::kubernetes::pod::Pod;
-use crate::operators::kubernetes::render::Rendered;
-use crate::operators::kubernetes::rules::PAYMENTS_SHUTDOWN;
+use crate::deploy::kubernetes::node::{Node, SECRETS, lock_nodes, manager};
+use crate::deploy::kubernetes::pod::Pod;
+use crate::deploy::kubernetes::render::Rendered;
+use crate::deploy::kubernetes::rules::PAYMENTS_SHUTDOWN;
 use lock_tests::http::{answer, ask, send, try_ask};
 use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Postgres, eventually, eventually_async, ready};

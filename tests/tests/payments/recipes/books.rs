@@ -1,6 +1,6 @@
 //! The rows that the recipes for a card write.
 
-#[path = "../../recipes"]
+#[path = "../../../recipes"]
 mod recipe {
     pub(super) mod books;
     #[allow(dead_code, reason = "only the services use `status`")]
@@ -16,7 +16,7 @@ use sqlx::postgres::PgPoolOptions;
 
 async fn attempted(connections: u32) -> (Postgres, PgPool, Payment) {
     let postgres = Postgres::start();
-    postgres.query(include_str!("../../recipes/schema.sql"));
+    postgres.query(include_str!("../../../recipes/schema.sql"));
     let options = PgPoolOptions::new().max_connections(connections);
     let db = options.connect(&postgres.url()).await.unwrap();
     let payment = Payment::new(3, "a", 500).unwrap();

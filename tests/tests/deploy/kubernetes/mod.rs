@@ -20,7 +20,7 @@ mod render;
 mod rules;
 mod service;
 
-use super::run_with_input;
+use crate::operators::run_with_input;
 use lock_tests::processes::python;
 use render::{DIRECTORIES, documented_overlay, yaml};
 
