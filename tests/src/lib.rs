@@ -33,7 +33,7 @@ pub use certificates::{Authority, Certificate};
 pub use cluster::Cluster;
 pub use effort::effort;
 pub use fake_sentinel::FakeSentinel;
-pub use fleet::{Fleet, cycle, patient_builder, ready};
+pub use fleet::{Fleet, NodeFault, cycle, patient_builder, ready};
 pub use leftovers::TestNodes;
 pub use payments::Payments;
 pub use postgres::Postgres;

@@ -1,21 +1,18 @@
 //! Compares this library with other libraries. `docs/benchmarks.md` shows the results.
 //!
-//! Run it with `scripts/bench`. Each benchmark has a number: `scripts/bench --rows 4,9` runs two of them.
+//! Run it with `scripts/bench`. Each benchmark has a number: `scripts/bench --rows 4,6` runs two of them.
 //!
 //! The contenders take turns, and each figure is the median of all rounds. An error of another library never stops the
 //! run.
 
-mod attribute;
 mod busy;
 mod cancelled;
 mod fenced;
 mod one_process;
 mod processes;
-mod restart;
 mod setup;
 mod slow_node;
 mod stopped_nodes;
-mod try_once;
 mod uncontended;
 
 use std::time::Instant;
@@ -25,13 +22,12 @@ use lock_benches::processes::{CHILD, run_child};
 use lock_benches::report::Report;
 use setup::{NODES, Setup};
 
-const ROWS: std::ops::RangeInclusive<u8> = 1..=16;
+const ROWS: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 10, 11, 12, 13, 15, 16];
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.split_first() {
         Some((first, rest)) if first == CHILD => runtime().block_on(run_child(rest)),
-        Some((first, rest)) if first == attribute::CHILD => attribute::run_child(rest),
         _ => runtime().block_on(run(&rows(&arguments))),
     }
 }
@@ -47,11 +43,11 @@ fn runtime() -> tokio::runtime::Runtime {
 fn rows(arguments: &[String]) -> Vec<u8> {
     let mut arguments = arguments.iter();
     if !arguments.any(|argument| argument == "--rows") {
-        return ROWS.collect();
+        return ROWS.into();
     }
     let row = |text: &str| match text.trim().parse() {
         Ok(row) if ROWS.contains(&row) => row,
-        _ => panic!("--rows takes numbers from 1 to 16, separated by commas, not {text:?}"),
+        _ => panic!("--rows takes some of {ROWS:?}, separated by commas, not {text:?}"),
     };
     let list = arguments.next().map(String::as_str).unwrap_or_default();
     list.split(',').map(row).collect()
@@ -73,13 +69,10 @@ async fn run(rows: &[u8]) {
             5 => one_process::hold_for_a_millisecond(setup, report).await,
             6 => processes::run(setup, report).await,
             7 => slow_node::run(report).await,
-            8 => restart::run(report).await,
-            9 => try_once::run(setup, report).await,
             10 => stopped_nodes::minority(report).await,
             11 => stopped_nodes::majority(report).await,
             12 => cancelled::run(setup, report).await,
             13 => fenced::run(setup, report).await,
-            14 => attribute::run(report).await,
             15 => busy::run(report).await,
             16 => uncontended::far_away(report).await,
             _ => unreachable!("`rows` has checked the numbers"),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use lock_tests::processes::Peer;
-use lock_tests::{DEADLINE, Disk, Fleet, RedisServer};
+use lock_tests::{DEADLINE, Disk, Fleet, NodeFault, RedisServer};
 use nix::sys::signal::Signal;
 use tokio::time::sleep;
 
@@ -85,17 +85,16 @@ async fn storm(runs: usize, faults: usize) {
         working.fetch_sub(1, Ordering::Relaxed);
     });
     let servers = async {
-        let all = site.fleet.servers().iter().cycle().enumerate();
-        for (round, server) in all.take_while(|_| working.load(Ordering::Relaxed) > 0) {
-            if round % 4 == 1 {
-                server.kill();
-                sleep(TTL / 3).await;
-                server.restart(Disk::Lose).await;
+        for round in (0..).take_while(|_| working.load(Ordering::Relaxed) > 0) {
+            let (node, killed) = (round % 5, NodeFault::Killed(Disk::Lose));
+            let fault = if round % 4 == 1 {
+                killed
             } else {
-                server.pause();
-                sleep(TTL / 3).await;
-                server.resume();
-            }
+                NodeFault::Paused
+            };
+            site.fleet
+                .with_fault(fault, node..node + 1, sleep(TTL / 3))
+                .await;
         }
     };
     tokio::join!(futures_util::future::join_all(workers), servers);

@@ -1,5 +1,9 @@
 //! The nodes of one quorum, and checks that cover all of them.
 
+mod fault;
+
+pub use fault::NodeFault;
+
 use crate::proxy::Proxy;
 use crate::server::{Options, RedisServer};
 use crate::wait::{Answer, DEADLINE, eventually, eventually_async};

@@ -5,7 +5,7 @@ use super::service::{Answer, Backend, Service};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use lock_tests::processes::Peer;
-use lock_tests::{Disk, RedisServer};
+use lock_tests::{Disk, NodeFault};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -129,7 +129,7 @@ async fn storm() -> usize {
     const ROUND: usize = 80;
     let rush = Rush::start(5, &[3, 3, 2]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
-    let minority = &backend.fleet.servers()[..2];
+    let (fleet, lose) = (&backend.fleet, NodeFault::Killed(Disk::Lose));
     let [frozen, killed, healthy] = &[(); 3].map(|()| backend.service("axum"));
     let (mut frozen_process, mut killed_process, _healthy_process) =
         tokio::join!(frozen.start(), killed.start(), healthy.start());
@@ -145,9 +145,9 @@ async fn storm() -> usize {
             killed_process.kill();
             provider.hold(None);
             match round {
-                0 => minority.iter().for_each(RedisServer::pause),
-                1 => minority.iter().for_each(RedisServer::resume),
-                _ => drop(join_all(minority.iter().map(|node| node.restart(Disk::Lose))).await),
+                0 => fleet.begin_fault(NodeFault::Paused, 0..2),
+                1 => fleet.end_fault(NodeFault::Paused, 0..2).await,
+                _ => fleet.with_fault(lose, 0..2, async {}).await,
             }
             killed_process = killed.start().await;
         });

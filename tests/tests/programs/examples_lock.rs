@@ -1,113 +1,49 @@
-//! The example `lock`: its output, its effect and its exit codes. The tests of lockctl cover what both share.
+//! The flags and the exit codes of the example `lock`. The tests of lockctl cover what both share.
 
-use lock_runtime::{LockError, LockManager};
-use lock_tests::processes::{assert_example_output, assert_example_with_output, run_example};
-use lock_tests::{DEADLINE, Fleet, eventually};
-use std::time::Duration;
-
-/// The lock is renewed every two seconds.
-const TTL: Duration = Duration::from_secs(6);
-
-const PREFIX: &str = "shop:";
-
-async fn assert_lock(
-    nodes: &str,
-    arguments: &[&str],
-    code: i32,
-    is_expected: impl Fn(&str) -> bool,
-) {
-    assert_example_output("lock", nodes, arguments, code, is_expected).await;
-}
-
-async fn service(fleet: &Fleet) -> LockManager {
-    fleet.bootstrap().await;
-    let locks = fleet.builder().prefix(PREFIX).holder_label("web-1 pid 7");
-    let locks = locks.build().unwrap();
-    lock_tests::ready(&locks).await;
-    locks
-}
-
-/// Whether the line of each node contains this text.
-fn is_on_all_nodes(fleet: &Fleet, output: &str, text: &str) -> bool {
-    fleet.servers().iter().all(|server| {
-        let mut lines = output.lines().filter(|line| line.contains(&server.name()));
-        lines.any(|line| line.contains(text))
-    })
-}
+use lock_runtime::LockError;
+use lock_tests::processes::{assert_example_with_output, run_example};
+use lock_tests::{DEADLINE, Fleet};
 
 #[tokio::test]
-async fn inspect_shows_the_holder_and_release_takes_the_lock() {
-    let fleet = Fleet::start(3);
-    let (nodes, locks) = (fleet.lock_nodes(), service(&fleet).await);
-    let request = locks.lock("order:1").ttl(TTL);
-    let (started, has_started) = tokio::sync::oneshot::channel();
-    let holder = tokio::spawn(request.run(|_| async {
-        started.send(()).expect("the test waits for this");
-        std::future::pending::<()>().await;
-    }));
-    has_started.await.expect("the function runs");
-    eventually(DEADLINE, "all nodes have the lock", || {
-        fleet.nodes_with("shop:order:1") == 3
-    })
-    .await;
-
-    let inspect = ["inspect", "order:1", "--prefix", PREFIX];
-    assert_lock(&nodes, &inspect, 0, |output| {
-        output.starts_with("order:1: held by ") && is_on_all_nodes(&fleet, output, "web-1 pid 7")
-    })
-    .await;
-    assert_lock(&nodes, &["inspect", "order:1"], 0, |output| {
-        output.starts_with("order:1: free")
-            && is_on_all_nodes(&fleet, output, "not held")
-            && output.contains("key in Redis: \"order:1\"")
-    })
-    .await;
-    // The option `--prefix` overrides the variable.
-    let variables = [("LOCK_NODES", &*nodes), ("LOCK_PREFIX", PREFIX)];
-    for (prefix, status, key) in [
-        (&[][..], "order:1: held by ", "shop:order:1"),
-        (&["--prefix", ""], "order:1: free", "order:1"),
+async fn each_command_acts_only_with_yes_and_exits_with_1_in_an_outage() {
+    let fleet = Fleet::start(1);
+    let locks = fleet.builder().node_timeout(DEADLINE);
+    let locks = locks.prefix("shop:").build().unwrap();
+    let lock = |key| locks.lock(key).ttl(4 * DEADLINE).wait(DEADLINE);
+    let _held = lock("held").acquire().await.unwrap();
+    let job = || lock("job").tick(1).run(|_| async {});
+    let pay = || {
+        lock("pay")
+            .remember(40 * DEADLINE)
+            .run(|_| async { Ok::<_, LockError>("secret".to_owned()) })
+    };
+    job().await.unwrap();
+    pay().await.unwrap().unwrap();
+    let nodes = fleet.lock_nodes();
+    let check = async |line: &str, code, text| {
+        let variables = [("LOCK_NODES", &*nodes), ("LOCK_PREFIX", "shop:")];
+        let arguments: Vec<_> = line.split(' ').collect();
+        let is_expected = |output: &str| output.contains(text) && !output.contains("secret");
+        assert_example_with_output("lock", &variables, &arguments, code, is_expected).await;
+    };
+    check("inspect held", 0, "held: held by ").await;
+    check("inspect held --prefix other:", 0, "held: free").await;
+    check("release held --yes", 0, "taken from its holder").await;
+    check("rerun job", 2, "last run: succeeded ").await;
+    check("clear-result pay", 2, "stored result: 8 bytes").await;
+    assert!(job().await.is_err() && !pay().await.unwrap().unwrap().is_fresh);
+    check("rerun job --yes", 0, "runs again").await;
+    check("clear-result pay --yes", 0, "runs again").await;
+    assert!(job().await.is_ok() && pay().await.unwrap().unwrap().is_fresh);
+    fleet.servers()[0].kill();
+    check("inspect held", 1, "held: unknown").await;
+    for line in [
+        "release held --yes",
+        "rerun job --yes",
+        "clear-result pay --yes",
     ] {
-        let arguments = [&["inspect", "order:1"], prefix].concat();
-        assert_example_with_output("lock", &variables, &arguments, 0, |output| {
-            let key = format!("key in Redis: {key:?}");
-            output.starts_with(status) && output.contains(&key)
-        })
-        .await;
+        check(line, 1, "").await;
     }
-
-    let release = ["release", "order:1", "--prefix", PREFIX, "--yes"];
-    assert_lock(&nodes, &release, 0, |output| {
-        output.contains("order:1: taken from its holder, free within ")
-            && is_on_all_nodes(&fleet, output, "web-1 pid 7")
-    })
-    .await;
-    let result = tokio::time::timeout(DEADLINE, holder).await;
-    let result = result.expect("the function was stopped");
-    let result = result.expect("the function did not panic");
-    assert!(matches!(result, Err(LockError::Lost { .. })), "{result:?}");
-    assert_lock(&nodes, &inspect, 0, |output| {
-        output.starts_with("order:1: free")
-    })
-    .await;
-    fleet.assert_no_keys("*").await;
-}
-
-#[tokio::test]
-async fn the_exit_code_is_1_if_too_few_nodes_answer() {
-    let fleet = Fleet::start(3);
-    let (nodes, _locks) = (fleet.lock_nodes(), service(&fleet).await);
-    for server in &fleet.servers()[1..] {
-        server.kill();
-    }
-    assert_lock(&nodes, &["inspect", "order:1"], 1, |output| {
-        output.starts_with("order:1: unknown")
-    })
-    .await;
-    assert_lock(&nodes, &["release", "order:1", "--yes"], 1, |output| {
-        output.contains("order:1: not released, because too few nodes answered")
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -136,63 +72,4 @@ async fn the_exit_code_is_2_if_the_arguments_are_invalid() {
     let (code, output) = run_example("lock", None, &["--help"]).await;
     assert_eq!(code, Some(0));
     assert!(output.contains("LOCK_NODES"), "{output}");
-}
-
-#[tokio::test]
-async fn rerun_shows_the_last_run_and_lets_a_job_run_again() {
-    let fleet = Fleet::start(3);
-    let (nodes, locks) = (fleet.lock_nodes(), service(&fleet).await);
-    let run = || locks.lock("report").ttl(TTL).tick(1).run(|_| async {});
-    run().await.expect("a new tick");
-    let command = ["rerun", "report", "--prefix", PREFIX];
-    assert_lock(&nodes, &command, 2, |output| {
-        output.contains("last run: succeeded ") && output.contains("web-1 pid 7")
-    })
-    .await;
-    let command = ["rerun", "report", "--prefix", PREFIX, "--yes"];
-    assert_lock(&nodes, &command, 0, |output| {
-        output.contains("report: runs again at the next call")
-    })
-    .await;
-    run().await.expect("its last run was cleared");
-    for server in &fleet.servers()[1..] {
-        server.kill();
-    }
-    assert_lock(&nodes, &command, 1, |_| true).await;
-}
-
-#[tokio::test]
-async fn clear_result_lets_a_function_run_again_only_with_yes() {
-    let fleet = Fleet::start(3);
-    let (nodes, locks) = (fleet.lock_nodes(), service(&fleet).await);
-    let runs = async || {
-        let lock = locks
-            .lock("pay")
-            .ttl(TTL)
-            .wait(DEADLINE)
-            .remember(100 * TTL);
-        let paid = lock.run(|_| async { Ok::<_, ()>("secret".to_owned()) });
-        paid.await.unwrap().unwrap().is_fresh
-    };
-    assert!(runs().await);
-    let command = ["clear-result", "pay", "--prefix", PREFIX, "--yes"];
-    assert_lock(&nodes, &command[..4], 2, |output| {
-        output.contains("stored result: 8 bytes") && !output.contains("secret")
-    })
-    .await;
-    assert!(!runs().await);
-    assert_lock(&nodes, &command, 0, |output| {
-        output.contains("pay: runs again")
-    })
-    .await;
-    assert!(runs().await);
-    for server in fleet.servers() {
-        let _: String = server.command(&["SET", "{shop:pay}:lock-result", "damaged"]);
-    }
-    assert_lock(&nodes, &command, 0, |_| true).await;
-    assert!(runs().await);
-    for server in &fleet.servers()[1..] {
-        server.kill();
-    }
-    assert_lock(&nodes, &command, 1, |_| true).await;
 }

@@ -8,7 +8,7 @@ use crate::settings::{
 use lock_tests::fleet::{MARKER, voting_incarnation};
 use lock_tests::processes::Peer;
 use lock_tests::recorder::Inside;
-use lock_tests::{DEADLINE, Disk, Fleet, Mode, Proxy, Recorder, RedisServer, eventually};
+use lock_tests::{DEADLINE, Disk, Fleet, NodeFault, Recorder, RedisServer, eventually};
 use std::ops::Range;
 use std::process::Command;
 use std::sync::Arc;
@@ -45,60 +45,14 @@ struct Client {
     process: Peer,
 }
 
-/// A fault of a server or of the network in front of it. A restart is not in this list.
-#[derive(Clone, Copy, Debug)]
-enum ServerFault {
-    Stop,
-    Blackhole,
-    Reset,
-    HoldAnswers,
-    LoseAnswers,
-}
-
-impl ServerFault {
-    const ALL: [Self; 5] = [
-        Self::Stop,
-        Self::Blackhole,
-        Self::Reset,
-        Self::HoldAnswers,
-        Self::LoseAnswers,
-    ];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Stop => "server stopped",
-            Self::Blackhole => "server blackholed",
-            Self::Reset => "server's connections reset",
-            Self::HoldAnswers => "server's answers delayed",
-            Self::LoseAnswers => "server's answers lost",
-        }
-    }
-
-    /// The longest duration in milliseconds.
-    fn longest(self) -> f64 {
-        match self {
-            Self::Reset => 30.0,
-            _ => 3000.0,
-        }
-    }
-
-    fn begin(self, server: &RedisServer, proxy: &Proxy) {
-        match self {
-            Self::Stop => server.pause(),
-            Self::Blackhole => proxy.set(Mode::Blackhole),
-            Self::Reset => proxy.reset(),
-            Self::HoldAnswers => proxy.set(Mode::HoldAnswers),
-            Self::LoseAnswers => proxy.set(Mode::DropAnswers),
-        }
-    }
-
-    fn end(self, server: &RedisServer, proxy: &Proxy) {
-        match self {
-            Self::Stop => server.resume(),
-            _ => proxy.set(Mode::Pass),
-        }
-    }
-}
+/// The faults of a server or of the network in front of it, without restarts, and their longest time in milliseconds.
+const SERVER_FAULTS: [(NodeFault, &str, f64); 5] = [
+    (NodeFault::Paused, "server stopped", 3000.0),
+    (NodeFault::CutOff, "server blackholed", 3000.0),
+    (NodeFault::Reset, "server's connections reset", 30.0),
+    (NodeFault::AnswersHeld, "server's answers delayed", 3000.0),
+    (NodeFault::AnswersLost, "server's answers lost", 3000.0),
+];
 
 /// Makes servers and clients fail for this time. Then it waits until all clients have ended, and analyzes the record.
 #[tokio::main(flavor = "current_thread")]
@@ -220,19 +174,21 @@ impl Run {
             let Ok(_guard) = self.servers[node].try_lock() else {
                 continue;
             };
-            match fastrand::choice(ServerFault::ALL) {
+            match fastrand::choice(SERVER_FAULTS) {
                 Some(fault) if fastrand::u8(..3) > 0 => self.disturb(node, fault).await,
                 _ => self.restart(node).await,
             }
         }
     }
 
-    async fn disturb(&self, node: usize, fault: ServerFault) {
-        let (server, proxy) = (&self.fleet.servers()[node], &self.fleet.proxies()[node]);
-        fault.begin(server, proxy);
-        self.record_fault(fault.name(), &node.to_string());
-        self.pause(20.0..fault.longest()).await;
-        fault.end(server, proxy);
+    async fn disturb(&self, node: usize, (fault, name, longest): (NodeFault, &str, f64)) {
+        let meanwhile = async {
+            self.record_fault(name, &node.to_string());
+            self.pause(20.0..longest).await;
+        };
+        self.fleet
+            .with_fault(fault, node..node + 1, meanwhile)
+            .await;
     }
 
     async fn restart(&self, node: usize) {
@@ -241,10 +197,8 @@ impl Run {
             Disk::Keep => "server killed, back with its file",
             Disk::Lose => "server killed, back empty",
         };
-        server.kill();
-        self.record_fault(what, &node.to_string());
-        self.pause(5.0..1000.0).await;
-        server.restart(disk_of(node)).await;
+        self.disturb(node, (NodeFault::Killed(disk_of(node)), what, 1000.0))
+            .await;
         eventually(DEADLINE, "the restarted server votes again", || {
             let info: redis::InfoDict = server.command(&["INFO", "server"]);
             let run_id: Option<String> = info.get("run_id");

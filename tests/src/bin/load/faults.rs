@@ -1,7 +1,8 @@
 //! The faults of the nodes and of a service during the load.
 
 use crate::environment::{Environment, NODES};
-use lock_tests::{Disk, Mode};
+use lock_tests::{Disk, NodeFault};
+use std::ops::Range;
 use std::time::Duration;
 
 /// What fails.
@@ -64,31 +65,34 @@ impl FaultKind {
         }
     }
 
+    /// The fault of the nodes, or the service that is killed.
+    fn target(self) -> Result<(NodeFault, Range<usize>), usize> {
+        Ok(match self {
+            Self::NodeKilled(node) => (NodeFault::Killed(Disk::Keep), node..node + 1),
+            Self::NodePaused(node) => (NodeFault::Paused, node..node + 1),
+            Self::NodeCutOff(node) => (NodeFault::CutOff, node..node + 1),
+            Self::MajorityCutOff => (NodeFault::CutOff, majority()),
+            Self::ServiceKilled(service) => return Err(service),
+        })
+    }
+
     pub(crate) fn begin(self, environment: &mut Environment) {
-        let (servers, proxies) = (environment.fleet.servers(), environment.fleet.proxies());
-        match self {
-            Self::NodeKilled(node) => servers[node].kill(),
-            Self::ServiceKilled(service) => environment.services[service].kill(),
-            Self::NodePaused(node) => servers[node].pause(),
-            Self::NodeCutOff(node) => proxies[node].set(Mode::Blackhole),
-            Self::MajorityCutOff => majority().for_each(|node| proxies[node].set(Mode::Blackhole)),
+        match self.target() {
+            Ok((fault, nodes)) => environment.fleet.begin_fault(fault, nodes),
+            Err(service) => environment.services[service].kill(),
         }
     }
 
     /// Ends the fault. If something was killed, this waits until it answers again.
     pub(crate) async fn end(self, environment: &mut Environment) {
-        let (servers, proxies) = (environment.fleet.servers(), environment.fleet.proxies());
-        match self {
-            Self::NodeKilled(node) => servers[node].restart(Disk::Keep).await,
-            Self::ServiceKilled(service) => environment.services[service].start().await,
-            Self::NodePaused(node) => servers[node].resume(),
-            Self::NodeCutOff(node) => proxies[node].set(Mode::Pass),
-            Self::MajorityCutOff => majority().for_each(|node| proxies[node].set(Mode::Pass)),
+        match self.target() {
+            Ok((fault, nodes)) => environment.fleet.end_fault(fault, nodes).await,
+            Err(service) => environment.services[service].start().await,
         }
     }
 }
 
 /// The nodes that are cut off together.
-fn majority() -> std::ops::Range<usize> {
+fn majority() -> Range<usize> {
     NODES - (NODES / 2 + 1)..NODES
 }
