@@ -108,11 +108,6 @@ impl Recorder {
         }
     }
 
-    /// Records that an owner has left. Use this for a killed process, which cannot record it.
-    pub fn record_exit(&self, place: &str, owner: &str) {
-        self.write(place, owner, &Act::Left);
-    }
-
     /// All events so far, in order.
     pub fn events(&self) -> Vec<Event> {
         let text = std::fs::read_to_string(&self.path).expect("the record is readable");
@@ -132,18 +127,6 @@ impl Recorder {
         self.events_in(place)
             .for_each(|event| event.apply(&mut inside));
         inside
-    }
-
-    /// The largest number of owners that were inside a place at once.
-    pub fn max_holders(&self, place: &str) -> usize {
-        let mut inside = Vec::new();
-        self.events_in(place)
-            .map(|event| {
-                event.apply(&mut inside);
-                inside.len()
-            })
-            .max()
-            .unwrap_or(0)
     }
 
     /// Every time that an owner entered while another owner was inside.

@@ -52,7 +52,7 @@ impl Service {
                     );
                     __lock_guard.run(__lock_body).await
                 });
-                __lock_guard.finish().await;
+                __lock_guard.finish(__lock_outcome.0.is_ok()).await;
                 return match __lock_outcome.0 {
                     ::lock_runtime::__private::Ok(__lock_value) => __lock_value,
                     ::lock_runtime::__private::Err(__lock_error) => {

@@ -25,16 +25,17 @@ impl Service {
             );
             __lock_guard.run(__lock_body).await
         });
-        if let ::lock_runtime::__private::Ok(__lock_value) = &__lock_outcome.0 {
-            __lock_guard
-                .ended(
-                    <Result<
+        __lock_guard
+            .finish(
+                __lock_outcome
+                    .0
+                    .as_ref()
+                    .is_ok_and(|__lock_value| <Result<
                         (),
                         Failure,
-                    > as ::lock_runtime::fallback::JobResult>::is_success(__lock_value),
-                );
-        }
-        __lock_guard.finish().await;
+                    > as ::lock_runtime::fallback::JobResult>::is_success(__lock_value)),
+            )
+            .await;
         return match __lock_outcome.0 {
             ::lock_runtime::__private::Ok(__lock_value) => __lock_value,
             ::lock_runtime::__private::Err(__lock_error) => {

@@ -43,9 +43,7 @@ impl Asking for Locks<'_> {
         is_last: bool,
         count: &mut u32,
     ) -> Result<Attempted<Grants>, NotAcquired> {
-        let Wish {
-            acquirer, options, ..
-        } = self.wish;
+        let (acquirer, options) = (self.wish.acquirer, self.wish.options);
         if std::mem::take(&mut self.is_first) {
             let others = &acquirer.quorum.other_processes;
             watch.others_ask = self.turns.iter().any(|turn| others.wait_for(turn.key()));
@@ -64,11 +62,11 @@ impl Asking for Locks<'_> {
                 .fetch_update(Relaxed, Relaxed, one_less);
             self.remaining = counted.is_ok().then(Remaining::default);
         }
-        let acquired = self.acquire_all(strategy).await;
+        let grants = self.acquire_all(strategy).await;
         if !acquirer.quorum.lifecycle.admits(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
         }
-        let mut error = match acquired {
+        let mut error = match grants {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
                 for turn in &self.turns {

@@ -35,15 +35,10 @@ type Held = (Turn, Grant);
 
 impl Wish<'_> {
     pub(super) async fn permit(self, permits: u16, count: &mut u32) -> Result<Held, NotAcquired> {
-        let (key, quorum, origin) = (
-            self.options.first_key(),
-            &self.acquirer.quorum,
-            self.options.origin,
-        );
-        let caller = self
-            .acquirer
-            .sets
-            .enter(&key, permits, || new_queue(quorum));
+        let (key, quorum) = (self.options.first_key(), &self.acquirer.quorum);
+        let origin = self.options.origin;
+        let sets = &self.acquirer.sets;
+        let caller = sets.enter(&key, permits, || new_queue(quorum));
         let first = async {
             let mut number = None;
             let first = self.first_in(&caller.0, &mut number).await?;

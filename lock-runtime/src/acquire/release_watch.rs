@@ -25,7 +25,7 @@ const AFTER_THE_NEXT: Duration = Duration::from_millis(5);
 /// reason than a release, for example because it refuses writes.
 const AT_ONCE: u32 = 3;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ReleaseWatch {
     /// Set when the first attempt has failed.
     waiter: Option<WaiterId>,
@@ -44,25 +44,10 @@ pub(super) struct ReleaseWatch {
     times_free: u32,
     /// An attempt had some votes, but not enough. Another caller may have the lock although the first node is free.
     was_split: bool,
-    polls: Backoff,
+    polls: Option<Backoff>,
 }
 
 impl ReleaseWatch {
-    pub(super) fn new() -> Self {
-        Self {
-            waiter: None,
-            others_ask: false,
-            watches: Vec::new(),
-            head_start: Duration::ZERO,
-            soonest: None,
-            expires: None,
-            is_free: false,
-            times_free: 0,
-            was_split: false,
-            polls: Backoff::new(POLL.0, POLL.1),
-        }
-    }
-
     /// Watches a lock after an attempt that failed. `had_votes`: some nodes had granted the lock. Then the first node
     /// may be free while another caller holds the lock, and each attempt would wake all other waiting processes. So
     /// reports are ignored until the next attempt.
@@ -123,7 +108,9 @@ impl ReleaseWatch {
         let pause = if self.is_watching() {
             between(WATCHED_POLL.0, WATCHED_POLL.1)
         } else {
-            self.polls.next()
+            self.polls
+                .get_or_insert(Backoff::new(POLL.0, POLL.1))
+                .next()
         };
         let poll = now.checked_add(pause).unwrap_or(now);
         let again = match self.expires {
@@ -174,9 +161,11 @@ mod tests {
     async fn the_process_that_has_waited_longest_asks_first() {
         for pause in [Duration::ZERO, AFTER_THE_NEXT] {
             let watches: Arc<Watches> = Arc::default();
-            let mut release = ReleaseWatch::new();
-            release.watches = vec![watches.watch(&"k".into())];
-            release.head_start = pause;
+            let mut release = ReleaseWatch {
+                watches: vec![watches.watch(&"k".into())],
+                head_start: pause,
+                ..ReleaseWatch::default()
+            };
             assert!(release.released().now_or_never().is_none());
             watches.changed("k");
             let began = Instant::now();

@@ -47,7 +47,7 @@ pub(super) async fn until_held<A: Asking>(
     mut asking: A,
     count: &mut u32,
 ) -> Result<A::Held, NotAcquired> {
-    let mut watch = ReleaseWatch::new();
+    let mut watch = ReleaseWatch::default();
     loop {
         asking.queue().await?;
         let is_last = wish.deadline().is_some_and(|at| at <= Instant::now());

@@ -10,7 +10,7 @@ use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::LockOptions;
 use crate::quorum::{NotAcquired, Origin, Schedule};
-use crate::telemetry::{self, WaitingCall};
+use crate::telemetry::{self, Outcome, WaitingCall};
 
 impl LockRequest {
     /// Acquires the lock. Dropping the [`Lease`] releases it.
@@ -24,10 +24,15 @@ impl LockRequest {
     pub async fn acquire(self) -> Result<Lease, LockError> {
         let mut wait = Wait::default();
         let lease = Box::pin(lease(&self, &mut wait)).await;
+        let lease = lease.map_err(|error| error.into_error(&self.options.first_key()));
         if let Some(counted) = wait.counted {
-            counted.ended(NotAcquired::outcome(&lease));
+            counted.ended(
+                lease
+                    .as_ref()
+                    .map_or_else(Outcome::of, |_| Outcome::Acquired),
+            );
         }
-        lease.map_err(|error| error.into_error(&self.options.first_key()))
+        lease
     }
 }
 
@@ -51,6 +56,7 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
         };
         let metrics = manager.meters.of(request.options.name);
         wait.counted = Some(metrics.call());
+        let attempts = &mut wait.attempts;
         if request.options.has_transaction {
             metrics.has_transaction();
         }
@@ -59,7 +65,7 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
         } else if request.options.is_job() {
             metrics.job(request.options.schedule.and_then(Schedule::period));
             let checked = check(&manager, request.options.clone());
-            let job = jobs::call::acquire(&manager, checked, &metrics, &mut wait.attempts);
+            let job = jobs::call::acquire(&manager, checked, &metrics, attempts);
             break 'call Box::pin(job).await;
         }
         let options = match check(&manager, request.options.clone()) {
@@ -67,14 +73,10 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             Err(error) => break 'call Err(error.into()),
         };
         if request.options.is_around_job {
-            let around =
-                jobs::call::acquire_around(&manager, options, &metrics, &mut wait.attempts);
+            let around = jobs::call::acquire_around(&manager, options, &metrics, attempts);
             break 'call Box::pin(around).await;
         }
-        manager
-            .acquirer
-            .acquire(options, &metrics, &mut wait.attempts)
-            .await
+        manager.acquirer.acquire(options, &metrics, attempts).await
     };
     log_acquisition(request.options.name, &lease, wait.attempts);
     lease

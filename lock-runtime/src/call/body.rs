@@ -95,21 +95,14 @@ impl<F: Future> Future for Run<'_, F> {
         let this = self.get_mut();
         let span = this.guard.span.clone();
         let _inside = span.enter();
-        let running = match this.guard.enter() {
-            Ok(running) => running,
-            Err(error) => {
-                this.body = None;
-                return Poll::Ready(Err(error));
-            }
-        };
         let Some(body) = &mut this.body else {
             unreachable!("a future is not polled after its end");
         };
-        let polled = body.as_mut().poll(cx);
-        drop(running);
-        let ended = match polled {
-            Poll::Ready(output) => Ok(output),
-            Poll::Pending => Err(ready!(this.guard.watch(cx))),
+        // The body counts as running until the end of the closure.
+        let ended = match this.guard.enter().map(|_running| body.as_mut().poll(cx)) {
+            Ok(Poll::Ready(output)) => Ok(output),
+            Ok(Poll::Pending) => Err(ready!(this.guard.watch(cx))),
+            Err(error) => Err(error),
         };
         this.body = None;
         Poll::Ready(ended)

@@ -140,7 +140,10 @@ impl Guard {
             // The process of the first call may have died between its commit and the deletion of its mark.
             Box::pin(self.release(matches!(not_run, NotRun::Stored(_)))).await;
         }
-        let replayed = not_run.replay(&self.request.options, replay);
+        let replayed = match not_run {
+            NotRun::Stored(content) => replay.read(&self.request.options, &content),
+            NotRun::Error(error) => Err(error),
+        };
         self.report_replay(replayed.as_ref().err());
         replayed.map(Begun::Replayed)
     }
@@ -158,11 +161,11 @@ impl Guard {
         F: Future<Output: Send + 'static> + Send + 'static,
         V: Value<F::Output> + Send + 'static,
     {
-        self.in_task(
-            move |guard| guard.complete(store, body, is_success, value),
-            move |ran| is_success(&ran.output),
-            move |ran| error_text(&ran.output),
-        )
+        let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
+        let work = move |guard: Self| guard.complete(store, body, is_success, value);
+        self.in_task(work, move |ran| {
+            (!is_success(&ran.output)).then(|| text(&ran.output))
+        })
     }
 
     /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
@@ -192,7 +195,7 @@ impl Guard {
         // Neither a hang-up nor the loss of an enclosing lock may interrupt a commit.
         let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
         let chosen = if commits && !lease.options.finishes && Handle::try_current().is_ok() {
-            Box::pin(self.in_task(|guard| guard.end(store, ended), |_| true, |_| None)).await
+            Box::pin(self.in_task(|guard| guard.end(store, ended), |_| None)).await
         } else {
             Box::pin(self.end(store, ended)).await
         }?;

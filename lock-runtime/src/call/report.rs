@@ -3,7 +3,7 @@
 use super::Guard;
 use super::acquire::Wait;
 use super::outcome::NotRun;
-use crate::error::{LockError, Redacted};
+use crate::error::{LockError, Redacted, without_keys};
 use crate::lease::{Lease, LeaseInner};
 use crate::quorum::NotAcquired;
 use crate::quorum::expiry::End;
@@ -81,12 +81,10 @@ impl Guard {
 
     /// The body has ended, and its success is stored or on its way. `Ok` says whether it has succeeded.
     pub(super) fn report_end(&self, ended: Result<bool, &LockError>) {
-        let LeaseInner {
-            metrics, options, ..
-        } = self.held().inner();
+        let metrics = &self.held().inner().metrics;
         match ended {
             Err(error) => self.report_error(metrics, error),
-            Ok(_) if !options.has_transaction => {}
+            Ok(_) if !self.request.options.has_transaction => {}
             Ok(false) => metrics.transaction(TransactionOutcome::Failed),
             Ok(true) => {
                 metrics.transaction(TransactionOutcome::Committed);
@@ -109,6 +107,26 @@ impl Guard {
         {
             tracing::error!(name, error = %Redacted(error), left_out, "transaction failed");
         }
+    }
+}
+
+/// A body has ended in its task after its caller was dropped.
+pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, error: Option<&str>) {
+    lease.metrics.cancelled(ended);
+    if ended == Cancellation::Finished {
+        return;
+    }
+    lease.quorum.counters.failed_without_caller.add();
+    let (name, outcome) = (lease.options.name, ended.label());
+    if let Some(left_out) = CALL_LINES.may_log(name, outcome) {
+        let error = without_keys(error.unwrap_or("unknown"), &lease.options.keys);
+        tracing::error!(
+            name,
+            outcome,
+            error,
+            left_out,
+            "function failed after its caller was dropped"
+        );
     }
 }
 

@@ -14,19 +14,20 @@ use tracing::{Dispatch, Instrument, Span, dispatcher};
 
 use super::Guard;
 use super::body::Guarded;
-use crate::error::{LockError, panic_text, without_keys};
+use super::report::report_without_caller;
+use crate::error::{LockError, panic_text};
 use crate::jobs::reports::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::scoped;
-use crate::telemetry::{CALL_LINES, Cancellation};
+use crate::telemetry::Cancellation;
 
 impl Guard {
-    /// Starts the work in a task, which releases the lock. Dropping the future does not stop it.
+    /// Starts the work in a task, which releases the lock. Dropping the future does not stop it. `failure` describes an
+    /// output that is no success.
     pub(super) async fn in_task<T, W>(
         mut self,
         work: impl FnOnce(Self) -> W,
-        is_success: impl Fn(&T) -> bool + Send + 'static,
-        error_text: impl Fn(&T) -> Option<String> + Send + 'static,
+        failure: impl Fn(&T) -> Option<String> + Send + 'static,
     ) -> Result<T, LockError>
     where
         T: Send + 'static,
@@ -40,8 +41,7 @@ impl Guard {
         ));
         let mut ending = Ending {
             outcome: None,
-            is_success,
-            error_text,
+            failure,
             lease: Arc::clone(&lease),
             span: Span::current(),
             subscriber: dispatcher::get_default(Dispatch::clone),
@@ -66,68 +66,37 @@ impl Guard {
         match task.await.ok().and_then(|mut ending| ending.outcome.take()) {
             Some(Ok(outcome)) => outcome,
             Some(Err(panic)) => resume_unwind(panic),
-            None => Err(LockError::Lost {
-                key: lease.key().into(),
-                elapsed: lease.inner().age(),
-                reason: "the tokio runtime of the function has stopped".into(),
-                votes: Vec::new(),
-            }),
+            None => Err(lease
+                .inner()
+                .lost("the tokio runtime of the function has stopped")),
         }
     }
 }
 
 /// How a body has ended. If no caller takes the outcome, dropping this logs and counts it.
-struct Ending<T, S: Fn(&T) -> bool, D: Fn(&T) -> Option<String>> {
+struct Ending<T, D: Fn(&T) -> Option<String>> {
     outcome: Option<thread::Result<Result<T, LockError>>>,
-    is_success: S,
-    error_text: D,
+    failure: D,
     lease: Arc<Lease>,
     /// The span and the subscriber of the caller. The runtime drops this value outside of both.
     span: Span,
     subscriber: Dispatch,
 }
 
-impl<T, S: Fn(&T) -> bool, D: Fn(&T) -> Option<String>> Drop for Ending<T, S, D> {
+impl<T, D: Fn(&T) -> Option<String>> Drop for Ending<T, D> {
     fn drop(&mut self) {
-        let Some(ended) = &self.outcome else {
-            return;
-        };
-        let outcome = match ended {
-            Ok(Ok(value)) if (self.is_success)(value) => Cancellation::Finished,
-            Ok(_) => Cancellation::Failed,
-            Err(_) => Cancellation::Panicked,
-        };
-        let error = || match ended {
+        let (outcome, error) = match &self.outcome {
+            None => return,
             // The `Display` of a user may panic.
-            Ok(Ok(value)) => catch_unwind(AssertUnwindSafe(|| (self.error_text)(value)))
-                .unwrap_or_default()
-                .unwrap_or_else(|| "unknown".to_owned()),
-            Ok(Err(lost)) => lost.to_string(),
-            Err(panic) => panic_text(&**panic),
+            Some(Ok(Ok(output))) => match catch_unwind(AssertUnwindSafe(|| (self.failure)(output)))
+            {
+                Ok(None) => (Cancellation::Finished, None),
+                failure => (Cancellation::Failed, failure.ok().flatten()),
+            },
+            Some(Ok(Err(lost))) => (Cancellation::Failed, Some(lost.to_string())),
+            Some(Err(panic)) => (Cancellation::Panicked, Some(panic_text(&**panic))),
         };
-        dispatcher::with_default(&self.subscriber, || {
-            let _inside = self.span.enter();
-            ended_without_caller(&self.lease, outcome, &error);
-        });
-    }
-}
-
-fn ended_without_caller(lease: &Lease, outcome: Cancellation, error: &dyn Fn() -> String) {
-    let lease = lease.inner();
-    lease.metrics.cancelled(outcome);
-    if outcome == Cancellation::Finished {
-        return;
-    }
-    lease.quorum.counters.failed_without_caller.add();
-    let (name, outcome) = (lease.options.name, outcome.label());
-    if let Some(left_out) = CALL_LINES.may_log(name, outcome) {
-        let error = without_keys(&error(), &lease.options.keys);
-        tracing::error!(
-            name,
-            outcome,
-            error,
-            left_out,
-            "function failed after its caller was dropped"
-        );
+        let report = || report_without_caller(self.lease.inner(), outcome, error.as_deref());
+        dispatcher::with_default(&self.subscriber, || self.span.in_scope(report));
     }
 }

@@ -31,15 +31,13 @@ pub(crate) async fn claim<D: Database>(
     isolation: Option<Isolation>,
     lease: &LeaseInner,
 ) -> Result<Claimed<D::Session>, LockError> {
-    let LeaseInner {
-        quorum, options, ..
-    } = lease;
+    let (quorum, options) = (&lease.quorum, &lease.options);
     let (began, patience) = (quorum.runtime.now(), options.patience());
     let since = |time| quorum.runtime.now().saturating_duration_since(time);
     let failed = |error| explain(options.first_key(), Step::Begin, &error);
     let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
     loop {
-        let mut rows = rows(lease).map_err(failed)?;
+        let mut rows = Rows::of(lease).map_err(failed)?;
         let limit = patience.saturating_sub(since(began)) + TIME_TO_ANSWER;
         let connect = |time| within(quorum, time, database.connect());
         let session = in_two_waits(limit, connect).await;
@@ -89,17 +87,6 @@ pub(crate) async fn claim<D: Database>(
         }
         pause(quorum, backoff.next().min(left)).await;
     }
-}
-
-fn rows(lease: &LeaseInner) -> Result<Rows, DatabaseError> {
-    let owner = lease.quorum.new_owner().map_err(|error| {
-        DatabaseError::new(None, format!("cannot create a random owner: {error}"))
-    })?;
-    // The holders of other permits run at the same time, and must not displace this claim.
-    let exclusive = lease.chain().filter(|it| it.options.permits.is_none());
-    let keys = exclusive.flat_map(LeaseInner::prefixed_keys).collect();
-    let own = lease.options.first_key().prefixed(&lease.quorum.prefix);
-    Ok(Rows::new(keys, own, owner))
 }
 
 /// The claim is a transaction, so it rolls back if it is dropped. With a receipt that counts, that transaction is still open.

@@ -44,25 +44,23 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
 }
 
 fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
-    let key = lease.options.first_key();
-    let reason = match cause {
+    match cause {
         NotOurs::OtherTable => {
             let cause = "`lock_claims_v1` is now another table than at the claim";
-            return refused(key, format!("{cause}; {FIX_SETTINGS}").into());
+            refused(
+                lease.options.first_key(),
+                format!("{cause}; {FIX_SETTINGS}").into(),
+            )
         }
-        NotOurs::Ended => {
-            "its transaction has ended early, or its settings were reset, so a part of its work may be committed; \
-             return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`"
-        }
+        NotOurs::Ended => lease.lost(ENDED),
         NotOurs::Claimed => {
             lease.lose(Loss::Taken);
-            "a later call has claimed it in the database, or its row was deleted, so it was rolled back"
+            lease.lost(CLAIMED)
         }
-    };
-    LockError::Lost {
-        key,
-        elapsed: lease.age(),
-        reason: reason.into(),
-        votes: Vec::new(),
     }
 }
+
+const ENDED: &str = "its transaction has ended early, or its settings were reset, so a part of its work may be committed; \
+    return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`";
+const CLAIMED: &str =
+    "a later call has claimed it in the database, or its row was deleted, so it was rolled back";

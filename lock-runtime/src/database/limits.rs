@@ -2,8 +2,7 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -50,19 +49,11 @@ pub(super) fn no_answer(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
-/// How many waits for a connection there are in this process.
-static WAITS: AtomicUsize = AtomicUsize::new(0);
+/// Each wait for a connection in this process has a clone.
+static WAITS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 /// The first waits are never interrupted, because their connections may be slow to open.
 const FIRST_WAITS: usize = 32;
-
-struct CountedWait;
-
-impl Drop for CountedWait {
-    fn drop(&mut self) {
-        WAITS.fetch_sub(1, Relaxed);
-    }
-}
 
 /// Waits for a connection. Behind many other calls, it goes to the end of the pool's queue once, at a random time. `wait` returns
 /// `None` after its time.
@@ -73,8 +64,8 @@ pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
     limit: Duration,
     wait: impl Fn(Duration) -> F,
 ) -> Option<T> {
-    let (earlier, _counted) = (WAITS.fetch_add(1, Relaxed), CountedWait);
-    if earlier < FIRST_WAITS {
+    let counted = Arc::clone(&WAITS);
+    if Arc::strong_count(&counted) <= FIRST_WAITS {
         return wait(limit).await;
     }
     let share = f64::from(random().unwrap_or(0).max(1)) / f64::from(u32::MAX);

@@ -1,8 +1,10 @@
 //! The rows of one call in the table: claims them, and checks them before the commit.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{DatabaseError, Dialect, Session};
+use crate::lease::LeaseInner;
 use crate::token::LockOwner;
 use crate::util::time::random;
 
@@ -12,7 +14,7 @@ const SWEEP_EVERY: usize = 64;
 #[derive(Debug)]
 pub(crate) struct Rows {
     /// In order, with their prefix.
-    keys: Vec<Arc<str>>,
+    keys: BTreeSet<Arc<str>>,
     /// The key that gets the receipt.
     own: Arc<str>,
     owner: LockOwner,
@@ -32,15 +34,18 @@ pub(super) enum NotOurs {
 }
 
 impl Rows {
-    pub(super) fn new(mut keys: Vec<Arc<str>>, own: Arc<str>, owner: LockOwner) -> Self {
-        keys.sort_unstable();
-        keys.dedup();
-        Self {
-            keys,
-            own,
-            owner,
+    /// The rows of the lease and of its enclosing locks, with a new owner.
+    pub(super) fn of(lease: &LeaseInner) -> Result<Self, DatabaseError> {
+        let failed =
+            |error| DatabaseError::new(None, format!("cannot create a random owner: {error}"));
+        // The holders of other permits run at the same time, and must not displace this claim.
+        let exclusive = lease.chain().filter(|it| it.options.permits.is_none());
+        Ok(Self {
+            keys: exclusive.flat_map(LeaseInner::prefixed_keys).collect(),
+            own: lease.options.first_key().prefixed(&lease.quorum.prefix),
+            owner: lease.quorum.new_owner().map_err(failed)?,
             table: Vec::new(),
-        }
+        })
     }
 
     pub(super) fn owner(&self) -> &[u8] {

@@ -49,6 +49,5 @@ pub(crate) fn find(matches: impl FnMut(&&Arc<Lease>) -> bool) -> Option<Arc<Leas
 }
 
 pub(crate) fn innermost() -> Option<Arc<LeaseInner>> {
-    let found = CURRENT.try_with(|leases| leases.borrow().last().map(|lease| lease.shared()));
-    found.ok().flatten()
+    find(|_| true).map(|lease| lease.shared())
 }

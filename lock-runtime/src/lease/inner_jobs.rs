@@ -33,42 +33,39 @@ pub(crate) struct InnerCall {
     /// The name of the nearest enclosing job.
     pub(crate) outer: &'static str,
     id: Id,
-    /// All enclosing leases. For that of a job, also whether it lists this call.
-    enclosing: Vec<(Arc<LeaseInner>, Option<bool>)>,
+    /// The innermost enclosing lease.
+    around: Arc<LeaseInner>,
+    /// For each enclosing job, whether it lists this call.
+    is_listed: Vec<bool>,
 }
 
 impl InnerCall {
     /// `None`: this code does not run in a job.
     pub(crate) fn begin(options: &LockOptions) -> Option<Self> {
-        let outer = current::find(|lease| lease.inner().options.is_job())?;
+        let around = current::innermost()?;
         let tick = match options.schedule {
             Some(Schedule::Tick(tick)) => tick.number,
             _ => None,
         };
         let id = (options.first_key().digest(), tick);
-        let enclosing = current::all().into_iter().map(|lease| {
-            let lease = lease.shared();
-            let is_listed = lease
-                .options
-                .is_job()
-                .then(|| lease.inner_jobs.open(id, options.name));
-            (lease, is_listed)
-        });
+        let outer = around.jobs().next()?.options.name;
+        let open = |job: &LeaseInner| job.inner_jobs.open(id, options.name);
+        let is_listed = around.jobs().map(open).collect();
         Some(Self {
-            outer: outer.inner().options.name,
+            outer,
             id,
-            enclosing: enclosing.collect(),
+            around,
+            is_listed,
         })
     }
 
     /// The enclosing jobs do not have to run again for this call.
     pub(crate) fn settle(self) {
-        for (lease, is_listed) in self.enclosing {
-            match is_listed {
-                Some(true) => drop(lease.inner_jobs.change(|state| state.open.remove(&self.id))),
-                Some(false) => lease.inner_jobs.change(|state| state.unlisted -= 1),
-                None => {}
-            }
+        for (job, is_listed) in self.around.jobs().zip(self.is_listed) {
+            job.inner_jobs.change(|state| {
+                state.unlisted -= usize::from(!is_listed);
+                is_listed.then(|| state.open.remove(&self.id))
+            });
         }
     }
 
@@ -91,12 +88,8 @@ impl InnerJobs {
     fn open(&self, id: Id, name: &'static str) -> bool {
         self.change(|state| {
             let has_room = state.open.len() < MOST;
-            if has_room {
-                state.open.insert(id, name);
-            } else {
-                state.unlisted += 1;
-            }
-            has_room
+            state.unlisted += usize::from(!has_room);
+            has_room.then(|| state.open.insert(id, name)).is_some()
         })
     }
 
@@ -106,20 +99,17 @@ impl InnerJobs {
 }
 
 impl LeaseInner {
+    /// The jobs among this lease and the locks around it.
+    fn jobs(&self) -> impl Iterator<Item = &Self> {
+        self.chain().filter(|lease| lease.options.is_job())
+    }
+
     /// The body has ended. If all locks are still held, a failure is an `Err` of the body, and its caller decides about it.
     pub(crate) fn settle_inner_call(&self) {
-        let call = self
-            .inner_jobs
-            .0
-            .locked()
-            .as_mut()
-            .and_then(|state| state.call.take());
-        let Some(call) = call else {
-            return;
-        };
-        let is_held = |lease: &Self| lease.left().is_ok();
-        let mut enclosing = call.enclosing.iter();
-        if self.has_succeeded() || is_held(self) && enclosing.all(|(lease, _)| is_held(lease)) {
+        let state = &self.inner_jobs.0;
+        let call = state.locked().as_mut().and_then(|state| state.call.take());
+        let are_held = || self.chain().all(|lease| lease.left().is_ok());
+        if let Some(call) = call.filter(|_| self.has_succeeded() || are_held()) {
             call.settle();
         }
     }

@@ -204,15 +204,19 @@ impl LeaseInner {
             End::Lost(Loss::RenewerGone) => "the renewal task has stopped",
             End::Lost(Loss::ShutDown) => "the lock manager was shut down",
         };
-        let votes = match end {
-            End::Lost(Loss::Expired) => self.failed_renewal(),
-            End::Released | End::Lost(_) => Vec::new(),
-        };
+        let mut error = self.lost(reason);
+        if let (LockError::Lost { votes, .. }, End::Lost(Loss::Expired)) = (&mut error, end) {
+            *votes = self.failed_renewal();
+        }
+        error
+    }
+
+    pub(crate) fn lost(&self, reason: &str) -> LockError {
         LockError::Lost {
             key: self.options.first_key(),
             elapsed: self.age(),
             reason: reason.into(),
-            votes,
+            votes: Vec::new(),
         }
     }
 

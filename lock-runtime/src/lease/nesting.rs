@@ -14,7 +14,7 @@ use crate::quorum::expiry::End;
 /// Counts the points of no return in this process. It shows which locks are older than a point.
 static POINTS: AtomicU64 = AtomicU64::new(0);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Nesting {
     /// The lock of the function that has asked for this one.
     outer: Option<Arc<LeaseInner>>,
@@ -35,11 +35,7 @@ impl Nesting {
         Self {
             outer: current::innermost(),
             points_before: POINTS.load(SeqCst),
-            point: AtomicU64::new(0),
-            delivers: AtomicBool::new(false),
-            commits: AtomicUsize::new(0),
-            is_committing: AtomicBool::new(false),
-            turns: OnceLock::new(),
+            ..Self::default()
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::local_queue::Needs;
 use crate::node::{Lookup, Recall};
 use crate::quorum::{Origin, Schedule};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(crate) struct LockOptions {
     /// The name in logs and metrics.
@@ -52,9 +52,10 @@ pub(crate) struct LockOptions {
 }
 
 /// What runs under a lock. With several attributes on one function, the body of each later one is the earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Body {
     /// The code of the user.
+    #[default]
     Code,
     Attributes,
     /// One of the attributes has `transaction`.
@@ -115,25 +116,9 @@ impl LockOptions {
         Self {
             name: "unnamed",
             keys,
-            ttl: Duration::ZERO,
             wait: Some(Duration::ZERO),
-            hold_at_least: Duration::ZERO,
             extend: true,
-            max_hold: None,
-            on_lost: OnLost::Cancel,
-            finishes: false,
-            has_transaction: false,
-            hides_lease: false,
-            body: Body::Code,
-            is_around_job: false,
-            fenced: false,
-            releases_in_background: false,
-            permits: None,
-            has_braces_from_data: false,
-            schedule: None,
-            cron: None,
-            remember: None,
-            origin: Origin::New,
+            ..Self::default()
         }
     }
 

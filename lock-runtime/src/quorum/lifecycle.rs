@@ -14,9 +14,10 @@ const DRAINING: u8 = 1;
 const STOPPED: u8 = 2;
 
 /// Where a call comes from. It decides when a shutdown refuses the call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// New work is refused when the shutdown begins.
+    #[default]
     New,
     /// A function that the shutdown waits for is refused when the grace time is over.
     Running,

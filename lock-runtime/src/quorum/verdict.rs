@@ -8,7 +8,6 @@ use super::stored::{record, records};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Answer, Counts, Kept, KeptResult, Lookup, Recall};
-use crate::telemetry::Outcome;
 
 /// Why a caller has no lock.
 #[derive(Clone, Debug)]
@@ -25,14 +24,6 @@ impl From<LockError> for NotAcquired {
 }
 
 impl NotAcquired {
-    pub(crate) fn outcome<T>(result: &Result<T, Self>) -> Outcome {
-        match result {
-            Ok(_) => Outcome::Acquired,
-            Err(Self::Done(_)) => Outcome::Done,
-            Err(Self::Refused(error)) => Outcome::of(error),
-        }
-    }
-
     /// For a caller that cannot use the record.
     pub(crate) fn into_error(self, key: &LockKey) -> LockError {
         match self {

@@ -2,7 +2,6 @@
 //!
 //! If no subscriber is interested, there is no span.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +45,8 @@ impl CallSpan {
             return Self(None);
         }
         if tracing::enabled!(target: "lock_runtime", tracing::Level::DEBUG) {
-            span.record("key", display(Joined(keys)));
+            let keys: Vec<_> = keys.iter().map(LockKey::to_string).collect();
+            span.record("key", display(keys.join(", ")));
         }
         Self(Some(Arc::new(Open {
             span,
@@ -118,17 +118,4 @@ impl Drop for Open {
 
 fn millis(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e6).round() / 1e3
-}
-
-/// Several keys as one value.
-struct Joined<'a>(&'a [LockKey]);
-
-impl fmt::Display for Joined<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, key) in self.0.iter().enumerate() {
-            let separator = if position == 0 { "" } else { ", " };
-            write!(f, "{separator}{key}")?;
-        }
-        Ok(())
-    }
 }

@@ -7,7 +7,7 @@ use lock_tests::{DEADLINE, Fleet};
 #[tokio::test]
 async fn each_command_acts_only_with_yes_and_exits_with_1_in_an_outage() {
     let fleet = Fleet::start(1);
-    let locks = fleet.builder().node_timeout(DEADLINE);
+    let locks = fleet.builder().node_timeout(DEADLINE / 3);
     let locks = locks.prefix("shop:").build().unwrap();
     let lock = |key| locks.lock(key).ttl(4 * DEADLINE).wait(DEADLINE);
     let _held = lock("held").acquire().await.unwrap();

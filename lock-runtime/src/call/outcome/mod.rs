@@ -19,7 +19,6 @@ pub(crate) mod codec;
 pub(crate) mod table;
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::sync::Arc;
 
 use crate::error::LockError;
@@ -66,35 +65,33 @@ impl Outcome for Nodes {
 
     type Open = (Self, ());
 
-    fn find(self, _: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
-        ready(Ok((self, ())))
+    async fn find(self, _: &LeaseInner) -> Result<Self::Open, NotRun> {
+        Ok((self, ()))
     }
 }
 
 impl Store for Nodes {
     const COMMITS: bool = false;
 
-    fn store(
+    async fn store(
         self,
         lease: &LeaseInner,
         json: Option<Json>,
-    ) -> impl Future<Output = Result<Option<Content>, LockError>> + Send {
+    ) -> Result<Option<Content>, LockError> {
         let name = lease.options.name;
         if let Some(Err(reason)) = &json
             && let Some(left_out) = CALL_LINES.may_log(name, "no value")
         {
             tracing::error!(name, reason, left_out, "result not stored");
         }
-        ready(Ok(json.map(|json| Content {
+        Ok(json.map(|json| Content {
             kind: json.as_ref().map_or(Kind::NoValue, |_| Kind::Value),
             request_hash: lease.options.request_hash().map(Box::from),
             payload: json.unwrap_or_else(String::into_bytes).into(),
-        })))
+        }))
     }
 
-    fn undo(self, _: &LeaseInner) -> impl Future<Output = ()> + Send {
-        ready(())
-    }
+    async fn undo(self, _: &LeaseInner) {}
 }
 
 /// Why a body does not run.
@@ -117,17 +114,6 @@ impl NotRun {
             self,
             Self::Stored(_) | Self::Error(LockError::AlreadyDone { .. })
         )
-    }
-
-    pub(super) fn replay<R: Replay>(
-        self,
-        options: &LockOptions,
-        replay: &R,
-    ) -> Result<R::Value, LockError> {
-        match self {
-            Self::Stored(content) => replay.read(options, &content),
-            Self::Error(error) => Err(error),
-        }
     }
 }
 

@@ -11,8 +11,7 @@ use super::no_return::Point;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
 use crate::simulation::coverage::Situation;
-use crate::simulation::network::Shared;
-use crate::simulation::results::{Body, History, Returned};
+use crate::simulation::results::{Body, Returned};
 use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT, MOVING_TTL};
 use crate::{LockError, OnLost};
 

@@ -7,7 +7,9 @@ use futures_util::poll;
 use tokio::time::advance;
 
 use super::*;
+use crate::node::Answer;
 use crate::node::{Content, Kind, MemoryNode, Node, ReplyTo};
+use crate::quorum::Round;
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::{Fences, Strategy};
 use crate::runtime::Runtime;
