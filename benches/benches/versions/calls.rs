@@ -1,7 +1,9 @@
 //! The calls that are measured. This file is compiled once for each version of the library.
 
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use lock_tests::allocator::live_bytes;
 use lock_tests::{DEADLINE, eventually_async};
 use sqlx::PgPool;
 
@@ -52,6 +54,16 @@ impl Version {
         })
     }
 
+    /// The bytes of the future of a call, and all bytes of a call that waits in the queue.
+    pub(crate) fn bytes(&self, call: Call) -> [usize; 2] {
+        let (locks, name) = (&self.locks, self.name);
+        match call {
+            Call::Plain => bytes(|| plain(locks, name)),
+            Call::Job => bytes(|| job(locks, name, u32::MAX)),
+            Call::Transaction => bytes(|| pay(locks.clone(), self.db.clone(), name.into(), 0)),
+        }
+    }
+
     pub(crate) async fn time(&mut self, call: Call) -> Result<Duration, Error> {
         self.calls += 1;
         let (locks, db, id) = (self.locks.clone(), self.db.clone(), self.calls);
@@ -65,4 +77,18 @@ impl Version {
         }
         Ok(start.elapsed())
     }
+}
+
+/// The first call asks Redis, and the others queue behind it.
+fn bytes<F: Future>(call: impl Fn() -> F) -> [usize; 2] {
+    const CALLS: usize = 10_000;
+    let waiting = |_| {
+        let mut call = Box::pin(call());
+        let poll = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert!(poll.is_pending());
+        call
+    };
+    let (_first, before) = (waiting(0), live_bytes());
+    let _others: Vec<_> = (0..CALLS).map(waiting).collect();
+    [size_of::<F>(), live_bytes().saturating_sub(before) / CALLS]
 }

@@ -1,4 +1,4 @@
-//! Compares the time of a call with that of another commit. Run it with `scripts/compare`, which provides the crate `base`.
+//! Compares the time and the memory of a call with that of another commit. Run it with `scripts/compare`, which provides the crate `base`.
 //!
 //! With the feature `same-version`, both sides are this version. That shows the noise, and lets Clippy check these files.
 
@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use lock_tests::allocator::Counted;
 use lock_tests::{DEADLINE, Postgres, RedisServer, eventually};
 
 #[path = "."]
@@ -23,13 +24,16 @@ mod new {
     pub(crate) mod calls;
 }
 
+#[global_allocator]
+static HEAP: Counted = Counted;
+
 const ROUNDS: usize = 5;
 const TURNS_IN_A_ROUND: usize = 100;
 const CALLS_IN_A_TURN: usize = 10;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Call {
     Plain,
     Job,
@@ -109,6 +113,13 @@ async fn measure() -> Result<(), Error> {
         .await;
         let name = format!("transaction with `remember`, `fsync = {fsync}`");
         versions.print_row(&name, Call::Transaction).await?;
+    }
+    println!(
+        "\n| bytes of its future, and of a waiting call | the commit | this version |\n|---|---|---|"
+    );
+    for call in [Call::Plain, Call::Job, Call::Transaction] {
+        let (old, new) = (versions.0.bytes(call), versions.1.bytes(call));
+        println!("| {call:?} | {old:?} | {new:?} |");
     }
     Ok(())
 }
