@@ -27,6 +27,16 @@ async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64
     Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
 }
 
+#[distributed_lock(key = "result:{name}", ttl = "30s", wait = "10s", remember = "24h", on_cancel = stop, manager = locks, crate = runtime)]
+async fn remembered(locks: &LockManager, name: &str) -> Result<u32, Error> {
+    Ok(0)
+}
+
+#[distributed_lock(key = "book:{name}", ttl = "30s", wait = "10s", manager = locks, database = db, transaction = _tx, crate = runtime)]
+async fn book(locks: &LockManager, db: &PgPool, name: &str) -> Result<(), Error> {
+    Ok(())
+}
+
 pub(crate) struct Version {
     /// It is a part of each key, so the versions do not wait for each other.
     name: &'static str,
@@ -55,13 +65,18 @@ impl Version {
     }
 
     /// The bytes of the future of a call, and all bytes of a call that waits in the queue.
-    pub(crate) fn bytes(&self, call: Call) -> [usize; 2] {
-        let (locks, name) = (&self.locks, self.name);
-        match call {
-            Call::Plain => bytes(|| plain(locks, name)),
-            Call::Job => bytes(|| job(locks, name, u32::MAX)),
-            Call::Transaction => bytes(|| pay(locks.clone(), self.db.clone(), name.into(), 0)),
-        }
+    pub(crate) fn bytes(&self) -> [(&'static str, [usize; 2]); 5] {
+        let (locks, name, db) = (&self.locks, self.name, &self.db);
+        [
+            ("plain", bytes(|| plain(locks, name))),
+            ("job", bytes(|| job(locks, name, u32::MAX))),
+            ("`remember`, in place", bytes(|| remembered(locks, name))),
+            ("transaction, in place", bytes(|| book(locks, db, name))),
+            (
+                "both, in a task",
+                bytes(|| pay(locks.clone(), db.clone(), name.into(), 0)),
+            ),
+        ]
     }
 
     pub(crate) async fn time(&mut self, call: Call) -> Result<Duration, Error> {

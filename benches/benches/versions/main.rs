@@ -33,7 +33,7 @@ const CALLS_IN_A_TURN: usize = 10;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 enum Call {
     Plain,
     Job,
@@ -117,9 +117,8 @@ async fn measure() -> Result<(), Error> {
     println!(
         "\n| bytes of its future, and of a waiting call | the commit | this version |\n|---|---|---|"
     );
-    for call in [Call::Plain, Call::Job, Call::Transaction] {
-        let (old, new) = (versions.0.bytes(call), versions.1.bytes(call));
-        println!("| {call:?} | {old:?} | {new:?} |");
+    for ((call, old), (_, new)) in versions.0.bytes().into_iter().zip(versions.1.bytes()) {
+        println!("| {call} | {old:?} | {new:?} |");
     }
     Ok(())
 }

@@ -163,9 +163,8 @@ impl Guard {
     {
         let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
         let work = move |guard: Self| guard.complete(store, body, is_success, value);
-        self.in_task(work, move |ran| {
-            (!is_success(&ran.output)).then(|| text(&ran.output))
-        })
+        let failure = move |ran: &Ran<_>| (!is_success(&ran.output)).then(|| text(&ran.output));
+        Box::pin(self.in_task(work, failure))
     }
 
     /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
