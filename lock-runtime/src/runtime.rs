@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use once_cell::sync::OnceCell;
@@ -116,6 +116,10 @@ impl Runtime {
         } else {
             Instant::now()
         }
+    }
+
+    pub(crate) fn since(&self, earlier: Instant) -> Duration {
+        self.now().saturating_duration_since(earlier)
     }
 }
 

@@ -139,10 +139,10 @@ impl Call<'_> {
     fn is_success(&self) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
         let value = quote_spanned!(mixed=> __lock_value);
-        if self.options.is_job() {
-            self.output.call(krate, ("JobResult", "is_success"), value)
-        } else if self.stores() {
+        if self.stores() {
             quote_spanned!(mixed=> #krate::__private::core::result::Result::is_ok(#value))
+        } else if self.options.is_job() {
+            self.output.call(krate, ("JobResult", "is_success"), value)
         } else {
             quote_spanned!(mixed=> #krate::__private::Returned(#value).is_ok())
         }

@@ -52,28 +52,19 @@ impl Wish<'_> {
         enclosed: Enclosed,
         attempts: &mut u32,
     ) -> Result<(Grants, Option<TransactionTurn>), NotAcquired> {
-        let (function, shared) = (
-            enclosed.function(),
-            enclosed.shared().unwrap_or(&enclosed.0),
-        );
+        let (function, runtime) = (enclosed.function(), &self.acquirer.quorum.runtime);
+        let shared = enclosed.shared().unwrap_or(&enclosed.0);
         let mut kept = function.and_then(|function| function.replace_turn(None));
         let (grants, turn) = loop {
-            let began = self.acquirer.quorum.runtime.now();
+            let began = runtime.now();
             let turn = match kept.take() {
                 Some(turn) => turn,
                 None => self.transaction_turn(shared, function.is_some()).await?,
             };
             // `wait` is for the lock alone.
             if let Until::Deadline(end) = self.until {
-                let waited = self
-                    .acquirer
-                    .quorum
-                    .runtime
-                    .now()
-                    .saturating_duration_since(began);
-                self.until = end
-                    .checked_add(waited)
-                    .map_or(Until::Forever, Until::Deadline);
+                let later = end.checked_add(runtime.since(began));
+                self.until = later.map_or(Until::Forever, Until::Deadline);
             }
             let until = Until::FirstAttempt;
             match (Self { until, ..self }).acquire(attempts).await {
@@ -84,7 +75,9 @@ impl Wish<'_> {
             }
             drop(turn);
             let grants = self.acquire(attempts).await?;
-            if let Ok(turn) = timeout(KEEPS_LOCK, shared.turns().wait(true)).await {
+            // Nothing renews the lock meanwhile, so it keeps most of its time.
+            let limit = KEEPS_LOCK.min(self.options.ttl / 3);
+            if let Ok(turn) = timeout(limit, shared.turns().wait(true)).await {
                 break (grants, turn);
             }
             for (in_queue, grant) in grants {

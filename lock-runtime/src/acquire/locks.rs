@@ -169,11 +169,7 @@ impl<'a> Locks<'a> {
                 return;
             }
             self.wish.acquirer.expect_busy.store(EXPECT_BUSY, Relaxed);
-            let known = match self
-                .remaining
-                .as_ref()
-                .and_then(|remaining| remaining.get())
-            {
+            let known = match self.remaining.as_ref().and_then(|asked| asked.get()) {
                 Some(remaining) => Some(*remaining),
                 None => quorum
                     .holder(key, votes)

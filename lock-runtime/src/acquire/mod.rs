@@ -78,14 +78,9 @@ impl Acquirer {
         async move {
             let _admitted = self.quorum.admit(&options.keys)?;
             let started = self.quorum.runtime.now();
-            let until = match options.wait {
-                Some(wait) if wait.is_zero() || self.is_unavailable => Until::FirstAttempt,
-                None if self.is_unavailable => Until::FirstAttempt,
-                // A deadline that the clock cannot express is none.
-                Some(wait) => started
-                    .checked_add(wait)
-                    .map_or(Until::Forever, Until::Deadline),
-                None => Until::Forever,
+            let until = match options.wait.and_then(|wait| started.checked_add(wait)) {
+                end if self.is_unavailable || end == Some(started) => Until::FirstAttempt,
+                end => end.map_or(Until::Forever, Until::Deadline),
             };
             let acquired = {
                 let wish = Wish {
@@ -107,7 +102,7 @@ impl Acquirer {
                 Err(LockError::no_quorum(&options.first_key(), reason, Vec::new()).into())
             });
             let (grants, turn) = acquired.map_err(|error| {
-                let elapsed = self.quorum.runtime.now().saturating_duration_since(started);
+                let elapsed = self.quorum.runtime.since(started);
                 match error {
                     done @ NotAcquired::Done(_) => done,
                     NotAcquired::Refused(error) => self.explain(error, elapsed).into(),

@@ -1,4 +1,4 @@
-//! The one loop that waits, for locks and for permits: it asks again and again, until the call has its lock or its time is over.
+//! The one loop that waits, for locks and for permits. It asks again and again, until the call has its lock or its time is over.
 
 use std::future::pending;
 use std::pin::pin;

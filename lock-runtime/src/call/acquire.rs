@@ -10,7 +10,7 @@ use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::LockOptions;
 use crate::quorum::{NotAcquired, Origin, Schedule};
-use crate::telemetry::{self, Outcome, WaitingCall};
+use crate::telemetry::{self, Acquisition, WaitingCall};
 
 impl LockRequest {
     /// Acquires the lock. Dropping the [`Lease`] releases it.
@@ -29,7 +29,7 @@ impl LockRequest {
             counted.ended(
                 lease
                     .as_ref()
-                    .map_or_else(Outcome::of, |_| Outcome::Acquired),
+                    .map_or_else(Acquisition::of, |_| Acquisition::Acquired),
             );
         }
         lease

@@ -48,22 +48,16 @@ impl Guard {
     /// Checks the lease before each poll of the body. So a process that was paused for too long does not run another
     /// statement. The result marks the body as running.
     fn enter(&self) -> Result<(Vec<Running>, Running), LockError> {
-        let enclosing = self
-            .enclosing
-            .as_deref()
-            .into_iter()
-            .flatten()
-            .map(|Guarded(lease)| lease);
+        let enclosing = self.enclosing.as_deref().into_iter().flatten();
+        let enclosing = enclosing.map(|Guarded(lease)| lease);
         let held = self.held().inner();
         for lock in enclosing.clone().chain([self.held()]) {
             if let Some(end) = held.is_stopped_by(lock.inner()) {
                 return Err(self.report_stop(lock.inner(), end));
             }
         }
-        Ok((
-            enclosing.map(Running::enter).collect(),
-            Running::enter(self.held()),
-        ))
+        let around = enclosing.map(Running::enter).collect();
+        Ok((around, Running::enter(self.held())))
     }
 
     /// Call this while the body is pending. It wakes the task when the lease is lost, or returns the error if it is.

@@ -35,7 +35,7 @@ use crate::node::Content;
 use crate::telemetry::CallSpan;
 
 use body::{Guarded, Run};
-use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Value};
+use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Stores};
 
 pub use body::{assert_held, running_lease};
 pub use by_hand::Finish;
@@ -134,7 +134,7 @@ impl Guard {
         self.report_start(wait, Some(&not_run));
         if self.lease.is_some() {
             if not_run.is_done() {
-                // The nodes get the record of a job, so the next call needs no database.
+                // For a job, the nodes then get its record, so the next call needs no database.
                 self.record(true, None);
             }
             // The process of the first call may have died between its commit and the deletion of its mark.
@@ -148,6 +148,14 @@ impl Guard {
         replayed.map(Begun::Replayed)
     }
 
+    /// Step 3. It does not release the lock, because the body and the parameters are dropped first.
+    pub fn run<'a, F: Future>(&'a mut self, body: Pin<&'a mut F>) -> Run<'a, F> {
+        Run {
+            guard: self,
+            body: Some(body),
+        }
+    }
+
     /// Steps 3 to 5 in a task. Dropping the future does not stop it.
     pub fn spawn<S: Store, F, V>(
         self,
@@ -159,7 +167,7 @@ impl Guard {
     ) -> impl Future<Output = Result<Ran<F::Output>, LockError>> + Send
     where
         F: Future<Output: Send + 'static> + Send + 'static,
-        V: Value<F::Output> + Send + 'static,
+        V: Stores<F::Output> + Send + 'static,
     {
         let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
         let work = move |guard: Self| guard.complete(store, body, is_success, value);
@@ -168,7 +176,7 @@ impl Guard {
     }
 
     /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
-    pub async fn complete<S: Store, F: Future, V: Value<F::Output>>(
+    pub async fn complete<S: Store, F: Future, V: Stores<F::Output>>(
         mut self,
         store: S,
         body: F,
@@ -206,14 +214,6 @@ impl Guard {
         })
     }
 
-    /// Step 3. It does not release the lock, because the body and the parameters are dropped first.
-    pub fn run<'a, F: Future>(&'a mut self, body: Pin<&'a mut F>) -> Run<'a, F> {
-        Run {
-            guard: self,
-            body: Some(body),
-        }
-    }
-
     /// Steps 4 and 5. Returns the result of another run, if the nodes have chosen that one.
     async fn end<S: Store>(
         mut self,
@@ -221,6 +221,7 @@ impl Guard {
         ended: Ended,
     ) -> Result<Option<Arc<Content>>, LockError> {
         let (lease, is_success) = (self.held().inner(), matches!(ended, Ended::Succeeded(_)));
+        let has_returned = !matches!(ended, Ended::Stopped);
         let stored = match ended {
             Ended::Succeeded(json) => store.store(lease, json).await,
             Ended::Failed => {
@@ -232,7 +233,9 @@ impl Guard {
                 Ok(None)
             }
         };
-        self.report_end(stored.as_ref().map(|_| is_success));
+        if has_returned {
+            self.report_end(stored.as_ref().map(|_| is_success));
+        }
         // Without a transaction, the mark stays until the nodes have confirmed the result.
         let ends_doubt = S::COMMITS && is_success && stored.is_ok() && lease.has_asked_for_mark();
         let chosen = stored.map(|result| self.record(is_success, result));

@@ -8,26 +8,32 @@ use crate::lease::{Lease, LeaseInner};
 use crate::quorum::NotAcquired;
 use crate::quorum::expiry::End;
 use crate::telemetry::{
-    CALL_LINES, CallMetrics, Cancellation, OUTAGE_LINES, Outcome, ResultOutcome, TransactionOutcome,
+    Acquisition, CALL_LINES, Cancellation, OUTAGE_LINES, ResultOutcome, TransactionOutcome,
 };
 
 impl Guard {
     /// The wait is over. `not_run`: why the body does not run.
     pub(super) fn report_start(&self, wait: Wait, not_run: Option<&NotRun>) {
         let outcome = match not_run {
-            None => Outcome::Acquired,
-            Some(NotRun::Stored(_)) => Outcome::Done,
-            Some(NotRun::Error(error)) => Outcome::of(error),
+            None => Acquisition::Acquired,
+            Some(NotRun::Stored(_)) => Acquisition::Done,
+            // Its turn under an enclosing lock has not come. The database was not asked.
+            Some(NotRun::Error(LockError::RolledBack { .. })) if self.lease.is_none() => {
+                Acquisition::Refused
+            }
+            Some(NotRun::Error(error)) => Acquisition::of(error),
         };
         self.span.waited(not_run.is_none(), wait.attempts);
         if let Some(counted) = wait.counted {
-            if not_run.is_some_and(NotRun::is_done) && self.lease.is_some() {
-                counted.metrics().transaction(TransactionOutcome::Replayed);
-            }
-            if let Some(NotRun::Error(error)) = not_run {
-                self.report_error(counted.metrics(), error);
-            }
             counted.ended(outcome);
+        }
+        match not_run {
+            Some(NotRun::Error(error)) if self.lease.is_some() && outcome != Acquisition::Done => {
+                self.report_error(error);
+            }
+            Some(NotRun::Error(LockError::Lost { .. })) => self.span.end("lost"),
+            Some(_) if self.lease.is_some() => self.count(TransactionOutcome::Replayed),
+            _ => {}
         }
         if not_run.is_some() {
             self.span.end(outcome.label());
@@ -51,6 +57,7 @@ impl Guard {
 
     /// The body is about to be dropped halfway.
     pub(super) fn report_cancellation(&self) {
+        self.count(TransactionOutcome::Failed);
         if !std::thread::panicking() {
             let lease = self.held().inner();
             lease.quorum.counters.cancelled.add();
@@ -75,37 +82,40 @@ impl Guard {
         if let Some(left_out) = CALL_LINES.may_log(name, "stopped") {
             tracing::error!(name, error = %Redacted(&error), left_out, "function stopped: its lock was lost");
         }
-        self.span.end(TransactionOutcome::Lost.label());
+        self.count(TransactionOutcome::Lost);
+        self.span.end("lost");
         error
     }
 
-    /// The body has ended, and its success is stored or on its way. `Ok` says whether it has succeeded.
+    /// The body has returned, and its success is stored or on its way. `Ok` says whether it has succeeded.
     pub(super) fn report_end(&self, ended: Result<bool, &LockError>) {
-        let metrics = &self.held().inner().metrics;
         match ended {
-            Err(error) => self.report_error(metrics, error),
-            Ok(_) if !self.request.options.has_transaction => {}
-            Ok(false) => metrics.transaction(TransactionOutcome::Failed),
-            Ok(true) => {
-                metrics.transaction(TransactionOutcome::Committed);
-                metrics.result(ResultOutcome::Fresh);
+            Err(error) => self.report_error(error),
+            Ok(false) => self.count(TransactionOutcome::Failed),
+            Ok(true) if self.request.options.has_transaction => {
+                self.count(TransactionOutcome::Committed);
+                self.held().inner().metrics.result(ResultOutcome::Fresh);
             }
+            Ok(true) => {}
         }
         self.span.end("done");
     }
 
-    fn report_error(&self, metrics: &CallMetrics, error: &LockError) {
+    fn report_error(&self, error: &LockError) {
         let Some(outcome) = TransactionOutcome::of(error) else {
             return;
         };
-        metrics.transaction(outcome);
+        self.count(outcome);
         self.span.end(outcome.label());
-        // An error without the lock is logged as a refusal.
         let name = self.request.options.name;
-        if self.lease.is_some()
-            && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
-        {
+        if let Some(left_out) = CALL_LINES.may_log(name, outcome.label()) {
             tracing::error!(name, error = %Redacted(error), left_out, "transaction failed");
+        }
+    }
+
+    fn count(&self, outcome: TransactionOutcome) {
+        if self.request.options.has_transaction {
+            self.held().inner().metrics.transaction(outcome);
         }
     }
 }

@@ -36,9 +36,8 @@ impl Guard {
         let runtime = self.request.options.callers_runtime()?;
         let lease = Arc::clone(self.held());
         let enclosing = current::all();
-        self.enclosing = Some(Box::new(
-            enclosing.iter().cloned().map(Guarded::join).collect(),
-        ));
+        let joined = enclosing.iter().cloned().map(Guarded::join);
+        self.enclosing = Some(Box::new(joined.collect()));
         let mut ending = Ending {
             outcome: None,
             failure,

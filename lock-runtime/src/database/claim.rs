@@ -1,5 +1,6 @@
 //! From a granted lock to an open transaction, or to the proof that the work is done.
 
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use super::failure::{Cause, Step, explain, lacks_policy};
@@ -19,6 +20,10 @@ const TIME_TO_ANSWER: Duration = Duration::from_secs(2);
 /// The pauses between two tries, in which other callers can use the connection.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
+/// Each wait for a connection in this process has a clone. With many of them, a call is probably queued in its pool.
+static WAITS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+const MANY_WAITS: usize = 64;
+
 pub(crate) enum Claimed<S> {
     /// The session is in the transaction of the body.
     Open(S, Rows),
@@ -33,14 +38,15 @@ pub(crate) async fn claim<D: Database>(
 ) -> Result<Claimed<D::Session>, LockError> {
     let (quorum, options) = (&lease.quorum, &lease.options);
     let (began, patience) = (quorum.runtime.now(), options.patience());
-    let since = |time| quorum.runtime.now().saturating_duration_since(time);
     let failed = |error| explain(options.first_key(), Step::Begin, &error);
     let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
     loop {
         let mut rows = Rows::of(lease).map_err(failed)?;
-        let limit = patience.saturating_sub(since(began)) + TIME_TO_ANSWER;
+        let limit = patience.saturating_sub(quorum.runtime.since(began)) + TIME_TO_ANSWER;
         let connect = |time| within(quorum, time, database.connect());
-        let session = in_two_waits(limit, connect).await;
+        let counted = Arc::clone(&WAITS);
+        let session = in_two_waits(limit, Arc::strong_count(&counted) > MANY_WAITS, connect).await;
+        drop(counted);
         let session = session.unwrap_or_else(|| Err(no_answer(limit)));
         let mut session = session.map_err(failed)?;
 
@@ -70,7 +76,7 @@ pub(crate) async fn claim<D: Database>(
         let may_repeat = match Cause::of(&error) {
             Cause::Contention | Cause::Locked | Cause::Aborted => true,
             // The database ends a claim whose future is not polled for so long.
-            Cause::Down => since(connected) >= options.ttl,
+            Cause::Down => quorum.runtime.since(connected) >= options.ttl,
             Cause::ReadOnly => {
                 session.discard();
                 false
@@ -81,7 +87,7 @@ pub(crate) async fn claim<D: Database>(
             _ => false,
         };
         drop(session);
-        let left = patience.saturating_sub(since(began));
+        let left = patience.saturating_sub(quorum.runtime.since(began));
         if !may_repeat || left.is_zero() {
             return Err(failed(error));
         }

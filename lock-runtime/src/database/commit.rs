@@ -17,12 +17,8 @@ pub(crate) async fn commit(
 ) -> Result<(), LockError> {
     let key = || lease.options.first_key();
     let committed = async {
-        let json = json.transpose().map_err(|reason| {
-            refused(
-                key(),
-                format!("its result cannot be stored: {reason}").into(),
-            )
-        })?;
+        let unstorable = |reason| refused(key(), format!("its result cannot be stored: {reason}"));
+        let json = json.transpose().map_err(unstorable)?;
         let (receipt, life) = receipt::write(&lease.options, rows.owner(), json);
         let ended = limited(lease, rows.end(session, &receipt, life.as_millis())).await;
         let ended = answered(ended, session).map_err(|error| explain(key(), Step::End, &error))?;
@@ -49,7 +45,7 @@ fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
             let cause = "`lock_claims_v1` is now another table than at the claim";
             refused(
                 lease.options.first_key(),
-                format!("{cause}; {FIX_SETTINGS}").into(),
+                format!("{cause}; {FIX_SETTINGS}"),
             )
         }
         NotOurs::Ended => lease.lost(ENDED),
@@ -60,7 +56,7 @@ fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
     }
 }
 
-const ENDED: &str = "its transaction has ended early, or its settings were reset, so a part of its work may be committed; \
-    return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`";
+const ENDED: &str = "its transaction has ended early, or its settings were reset, so a part of its work may be committed. \
+    Return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`";
 const CLAIMED: &str =
     "a later call has claimed it in the database, or its row was deleted, so it was rolled back";

@@ -1,5 +1,7 @@
 //! What an error of the database means for a call.
 
+use std::sync::Arc;
+
 use super::DatabaseError;
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -69,7 +71,7 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
     let down = |key, reason| LockError::DatabaseDown { key, reason };
     let unknown = |key, reason| LockError::CommitUnknown { key, reason };
     let rolled_back = |key, reason| LockError::RolledBack { key, reason };
-    let (kind, fix): (fn(_, _) -> _, _) = match (Cause::of(error), step) {
+    let (kind, fix): (fn(_, Arc<str>) -> _, _) = match (Cause::of(error), step) {
         (Cause::Down | Cause::Aborted, Step::Begin) => (down, FIX_DOWN),
         (Cause::ReadOnly, Step::Begin) => (down, FIX_READ_ONLY),
         (Cause::Down, Step::Commit) => (unknown, FIX_UNKNOWN),
@@ -81,9 +83,9 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
         (Cause::NoTable, Step::Begin) => (refused, FIX_TABLE),
         (Cause::NoPermission, _) => (refused, FIX_GRANT),
         (Cause::OtherStatements, _) => (refused, FIX_POOLER),
-        (Cause::Aborted, _) => return refused(key, IGNORED_FAILURE.into()),
+        (Cause::Aborted, _) => return refused(key, IGNORED_FAILURE),
         (Cause::NoTable | Cause::ReadOnly | Cause::Refused, _) => {
-            return refused(key, error.to_string().into());
+            return refused(key, error.to_string());
         }
     };
     kind(key, format!("{error}; {fix}").into())
@@ -102,9 +104,10 @@ const IGNORED_FAILURE: &str =
 
 pub(super) fn lacks_policy(key: LockKey, error: &DatabaseError) -> LockError {
     let fix = "the table has row-level security, so run `CREATE POLICY service ON lock_claims_v1 TO <user> USING (true)`";
-    refused(key, format!("{error}; {fix}").into())
+    refused(key, format!("{error}; {fix}"))
 }
 
-pub(super) fn refused(key: LockKey, reason: std::sync::Arc<str>) -> LockError {
+pub(crate) fn refused(key: LockKey, reason: impl Into<Arc<str>>) -> LockError {
+    let reason = reason.into();
     LockError::TransactionRefused { key, reason }
 }

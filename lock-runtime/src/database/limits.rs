@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -49,23 +48,17 @@ pub(super) fn no_answer(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
-/// Each wait for a connection in this process has a clone.
-static WAITS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
-
-/// The first waits are never interrupted, because their connections may be slow to open.
-const FIRST_WAITS: usize = 32;
-
-/// Waits for a connection. Behind many other calls, it goes to the end of the pool's queue once, at a random time. `wait` returns
-/// `None` after its time.
+/// Waits for a connection. If the call `is_queued` behind others, it goes to the end of the pool's queue once, at a random time. `wait` returns
+/// `None` after its time. Any other wait is not interrupted, because its connection may be slow to open.
 ///
 /// With equal limits, each caller of an overloaded pool would give up just when it gets its connection. The pool then closes that
 /// connection, and serves no call at all. The random time is exponential, so the first caller has time left in any overload.
 pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
     limit: Duration,
+    is_queued: bool,
     wait: impl Fn(Duration) -> F,
 ) -> Option<T> {
-    let counted = Arc::clone(&WAITS);
-    if Arc::strong_count(&counted) <= FIRST_WAITS {
+    if !is_queued {
         return wait(limit).await;
     }
     let share = f64::from(random().unwrap_or(0).max(1)) / f64::from(u32::MAX);

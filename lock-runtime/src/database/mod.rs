@@ -2,7 +2,7 @@
 
 pub(crate) mod claim;
 pub(crate) mod commit;
-mod failure;
+pub(crate) mod failure;
 mod limits;
 pub(crate) mod receipt;
 pub(crate) mod rows;

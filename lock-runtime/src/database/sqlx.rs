@@ -149,7 +149,8 @@ macro_rules! implement {
                     _ => return Err(DatabaseError::new(Some("0A000"), format!("{name} is not supported; use PostgreSQL or SQLite"))),
                 };
                 let acquire = |time| async move { $sqlx::rt::timeout(time, self.acquire()).await.ok() };
-                let connection = in_two_waits(self.options().get_acquire_timeout(), acquire).await;
+                let is_queued = self.num_idle() == 0 && self.size() >= self.options().get_max_connections();
+                let connection = in_two_waits(self.options().get_acquire_timeout(), is_queued, acquire).await;
                 let connection = connection.unwrap_or(Err(Error::PoolTimedOut));
                 let taken = Some(Checkout { connection: connection.map_err(convert)?, state: Progress::Idle });
                 Ok(Pooled { taken, dialect, is_prepared: true })

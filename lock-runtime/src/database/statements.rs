@@ -14,7 +14,7 @@ pub(super) struct Statements {
     /// A row stays for a week. That time is rounded up to an hour, so its index rarely changes.
     pub(super) claim: &'static str,
     /// Takes the keys, the key of the receipt, the receipt or nothing, its milliseconds, and the owner. Returns the number of rows
-    /// that still had this owner, the id of the table, and `open` if the transaction is the one that [`Dialect::begin`] has begun.
+    /// that still had this owner, and the id of the table. The word `open` follows if [`Dialect::begin`] has begun this transaction.
     ///
     /// It is an upsert, because an `UPDATE` takes predicate locks under `SERIALIZABLE`. Then unrelated keys would fail.
     pub(super) end: &'static str,

@@ -69,7 +69,7 @@ pub(crate) async fn acquire(
             Ok(lease)
         }
         Err(NotAcquired::Done(Kept::Run(last))) => {
-            let elapsed = runtime.now().saturating_duration_since(began);
+            let elapsed = runtime.since(began);
             Err(call.skipped(&last).with_elapsed(elapsed).into())
         }
         Err(error) => Err(error),
@@ -129,18 +129,13 @@ fn report_to_outer_jobs(
 
 impl Call<'_> {
     async fn acquire(&mut self) -> Result<Lease, NotAcquired> {
-        let now = self.manager.quorum.runtime.now();
-        if let Some(due_in) = self
-            .reports
-            .as_ref()
-            .and_then(|reports| reports.pause(&self.options, now))
-        {
+        let (acquirer, now) = (&self.manager.acquirer, self.manager.quorum.runtime.now());
+        let reports = self.reports.as_ref();
+        if let Some(due_in) = reports.and_then(|reports| reports.pause(&self.options, now)) {
             return Err(self.not_due(due_in));
         }
-        self.manager
-            .acquirer
-            .acquire(self.options.clone(), self.metrics, self.attempts)
-            .await
+        let options = self.options.clone();
+        acquirer.acquire(options, self.metrics, self.attempts).await
     }
 
     /// Acquires the lock for the due time that is open. No wait outlasts a window, so each attempt has the right tick.
@@ -149,7 +144,7 @@ impl Call<'_> {
         let (clock, wait, began) = (&quorum.wall_clock, self.options.wait, quorum.runtime.now());
         let wait_left = || {
             wait.unwrap_or(Duration::MAX)
-                .saturating_sub(quorum.runtime.now().saturating_duration_since(began))
+                .saturating_sub(quorum.runtime.since(began))
         };
         // `repeat` is never early, and a sleep would delay its other jobs.
         let mut may_sleep = self.reports.is_none();

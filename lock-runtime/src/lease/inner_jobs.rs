@@ -1,6 +1,7 @@
 //! Jobs inside jobs. An inner job can skip or hide an error, so each enclosing job keeps a list of those with work left.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::{LeaseInner, current};
@@ -11,7 +12,9 @@ use crate::util::mutex::Locked;
 /// How many inner jobs a run lists. Further ones are only counted, so a second call cannot make up for them.
 const MOST: usize = 1024;
 
-/// The hash of the key, and the tick.
+static CALLS: AtomicU64 = AtomicU64::new(0);
+
+/// The hash of the key, and the tick or the number of the call.
 type Id = (u64, Option<u64>);
 
 /// The part of a lease. Most leases do not need it, so it is boxed.
@@ -45,6 +48,8 @@ impl InnerCall {
         let around = current::innermost()?;
         let tick = match options.schedule {
             Some(Schedule::Tick(tick)) => tick.number,
+            // Several jobs can share the lock of a second attribute, so no later call makes up for this one.
+            _ if !options.is_job() => Some(CALLS.fetch_add(1, Ordering::Relaxed)),
             _ => None,
         };
         let id = (options.first_key().digest(), tick);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Semaphore;
+use tokio::task::yield_now;
 
 use super::{LeaseInner, current};
 use crate::options::{Body, OnLost};
@@ -120,6 +121,7 @@ impl LeaseInner {
         self.nesting.turns.get_or_init(|| {
             Arc::new(Turns {
                 queue: Semaphore::new(1),
+                skipping: Arc::default(),
                 free: Semaphore::new(1),
                 taken: AtomicUsize::new(0),
             })
@@ -130,8 +132,10 @@ impl LeaseInner {
 /// A transaction also claims the rows of its enclosing locks. Without turns, the transactions under one lock would displace each other.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    /// Only the first caller of this queue waits for `free`, so a caller that skips the queue is at least second.
+    /// Only the first caller of this queue waits for `free`.
     queue: Semaphore,
+    /// Each caller that skips the queue has a clone.
+    skipping: Arc<()>,
     free: Semaphore,
     taken: AtomicUsize,
 }
@@ -142,14 +146,20 @@ pub(crate) struct TransactionTurn(Arc<Turns>);
 
 impl Turns {
     pub(crate) async fn wait(self: &Arc<Self>, skips_queue: bool) -> TransactionTurn {
-        let _first = if skips_queue {
-            None
-        } else {
-            self.queue.acquire().await.ok()
+        let skipping = skips_queue.then(|| Arc::clone(&self.skipping));
+        let _first = match skipping {
+            None => self.queue.acquire().await.ok(),
+            Some(_) => None,
         };
         // The semaphore is never closed.
-        if let Ok(permit) = self.free.acquire().await {
-            permit.forget();
+        while let Ok(permit) = self.free.acquire().await {
+            if skips_queue || Arc::strong_count(&self.skipping) == 1 {
+                permit.forget();
+                break;
+            }
+            // The other caller may not have reached the semaphore yet.
+            drop(permit);
+            yield_now().await;
         }
         self.taken.fetch_add(1, SeqCst);
         TransactionTurn(Arc::clone(self))

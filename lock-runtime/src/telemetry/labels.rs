@@ -26,7 +26,7 @@ macro_rules! labels {
 
 labels! {
     /// The result of a call that asked for a lock.
-    Outcome {
+    Acquisition {
         Acquired = "acquired",
         Busy = "busy",
         /// The job is done already or not due, or the result is stored.
@@ -90,7 +90,7 @@ labels! {
         Committed = "committed",
         /// The table had a receipt.
         Replayed = "replayed",
-        /// The body has returned an `Err`, or was stopped.
+        /// The body has returned an `Err`, has panicked, or was cancelled.
         Failed = "failed",
         NoDatabase = "no_database",
         RolledBack = "rolled_back",
@@ -121,7 +121,7 @@ labels! {
     }
 }
 
-impl Outcome {
+impl Acquisition {
     pub(crate) fn of(error: &LockError) -> Self {
         match error {
             LockError::Busy { .. } => Self::Busy,

@@ -17,8 +17,8 @@ pub use metrics::buckets;
 pub use stats::Stats;
 
 pub(crate) use labels::{
-    Cancellation, Failure, Loss, NodeState, Outcome, QuorumOutcome, RenewalOutcome, ResultOutcome,
-    TransactionOutcome,
+    Acquisition, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
+    ResultOutcome, TransactionOutcome,
 };
 pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES};
 pub(crate) use metrics::{

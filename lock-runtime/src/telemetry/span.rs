@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tracing::field::{Empty, display};
 use tracing::span::{Entered, Span};
 
-use super::Outcome;
+use super::Acquisition;
 use crate::key::LockKey;
 use crate::util::time;
 
@@ -111,7 +111,7 @@ impl Drop for Open {
         self.end(if std::thread::panicking() {
             "panicked"
         } else {
-            Outcome::Cancelled.label()
+            Acquisition::Cancelled.label()
         });
     }
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 use super::{
-    Cancellation, Failure, Loss, NodeState, Outcome, QuorumOutcome, RenewalOutcome, ResultOutcome,
-    TransactionOutcome,
+    Acquisition, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
+    ResultOutcome, TransactionOutcome,
 };
 
 #[derive(Debug)]
@@ -65,11 +65,7 @@ pub(crate) struct Leading(());
 pub(crate) struct WaitingCall(());
 
 impl WaitingCall {
-    pub(crate) fn metrics(&self) -> &CallMetrics {
-        &CallMetrics(())
-    }
-
-    pub(crate) fn ended(self, _: Outcome) {}
+    pub(crate) fn ended(self, _: Acquisition) {}
 }
 
 #[derive(Debug)]

@@ -146,7 +146,10 @@ fn it_refuses_exactly_the_pairs_of_the_table() {
         "cron" => Some("--cron @hourly"),
         "every" => Some("--every 1h"),
         "tick" => Some("--tick 1"),
-        _ => None,
+        "fenced" | "release = background" | "on_cancel = finish" | "remember" | "transaction" => {
+            None
+        }
+        _ => panic!("does lockctl have a flag for {setting}?"),
     };
     for (key, (pair, is_refused)) in lock_tests::conflicts::pairs(false).into_iter().enumerate() {
         if let [Some(one), Some(other)] = pair.map(flag) {

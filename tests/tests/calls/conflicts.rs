@@ -22,7 +22,9 @@ async fn call(pair: [&str; 2], db: &SqlitePool) -> Option<Result<(), LockError>>
             "fenced" => lock.fenced(true),
             "permits" => lock.permits(2),
             "release = background" => lock.release_in_background(),
-            _ => lock,
+            "keys" | "on_cancel = finish" | "cron" | "every" | "tick" | "remember"
+            | "transaction" => lock,
+            _ => panic!("which method sets {setting}?"),
         };
     }
     macro_rules! run {

@@ -31,6 +31,23 @@ async fn with_second_attribute() {
     work().await;
 }
 
+#[distributed_lock(key = "tenant:{tenant}", ttl = "30s", tick = FIRST)]
+#[distributed_lock(key = "ledger", ttl = "30s", on_busy = skip)]
+async fn bill(tenant: u32) {}
+
+#[tokio::test(start_paused = true)]
+async fn another_job_with_the_same_second_lock_does_not_make_up_for_a_skipped_one() {
+    let locks = at_midnight();
+    let held = locks.lock("ledger").ttl(TTL).acquire().await.unwrap();
+    let night = async {
+        bill(1).await;
+        drop(held);
+        bill(2).await;
+    };
+    assert!(!succeeds(&locks, locks.scope(night)).await);
+    assert!(has_succeeded(&locks, "tenant:2").await);
+}
+
 const KINDS: [&str; 4] = ["tick", "every", "cron", "by hand"];
 
 #[tokio::test(start_paused = true)]

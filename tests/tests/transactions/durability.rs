@@ -109,8 +109,10 @@ async fn a_process_that_freezes_in_its_claim_blocks_the_key_for_one_ttl() {
     }
     let (postgres, db) = start().await;
     postgres.query(
-        "CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
-         CREATE TRIGGER late AFTER INSERT ON lock_claims_v1 FOR EACH ROW EXECUTE FUNCTION late()",
+        "CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'",
+);
+    postgres.query(
+        "CREATE TRIGGER late AFTER INSERT ON lock_claims_v1 FOR EACH ROW EXECUTE FUNCTION late()",
     );
     let mut gate = db.begin().await.unwrap();
     let close = sqlx::query("SELECT pg_advisory_xact_lock(1)");

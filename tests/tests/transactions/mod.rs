@@ -85,8 +85,10 @@ async fn until(postgres: &Postgres, query: &str, expected: &str) {
 /// Holds up each commit that has added to the ledger, until the returned transaction ends.
 async fn hold_commits(postgres: &Postgres, db: &PgPool) -> sqlx::PgTransaction<'static> {
     postgres.query(
-        "CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
-         DROP TRIGGER IF EXISTS gate ON ledger;
+        "CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'",
+);
+    postgres.query(
+"DROP TRIGGER IF EXISTS gate ON ledger;
          CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()",
     );
     let mut gate = db.begin().await.unwrap();

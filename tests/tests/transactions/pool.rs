@@ -42,8 +42,10 @@ async fn a_cancelled_call_returns_no_open_transaction_to_the_pool() {
 async fn the_late_claim_of_a_cancelled_call_does_not_displace_the_next_holder() {
     let ((postgres, db), locks) = (start().await, alone());
     postgres.query(
-        "CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END';
-         CREATE TRIGGER late BEFORE INSERT ON lock_claims_v1 FOR EACH ROW WHEN (current_setting('application_name') = 'late') EXECUTE FUNCTION late()",
+        "CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END'",
+);
+    postgres.query(
+"CREATE TRIGGER late BEFORE INSERT ON lock_claims_v1 FOR EACH ROW WHEN (current_setting('application_name') = 'late') EXECUTE FUNCTION late()",
     );
     let late = connect(&(postgres.url() + "&application_name=late"), 1).await;
     let mut gate = db.begin().await.unwrap();
@@ -229,10 +231,10 @@ async fn a_connection_that_is_slow_to_open_is_not_interrupted() {
         })
     });
     let db = options.connect_lazy(&postgres.url()).unwrap();
-    let keys: Vec<_> = (0..8).map(|key| key.to_string()).collect();
+    let keys: Vec<_> = (0..30).map(|key| key.to_string()).collect();
     let calls = keys.iter().map(|key| alone().scope(deposit_on(&db, key)));
     try_join_all(calls).await.unwrap();
-    assert_eq!(opened.load(std::sync::atomic::Ordering::SeqCst), 8);
+    assert_eq!(opened.load(std::sync::atomic::Ordering::SeqCst), 10);
 }
 
 /// Some bodies take all other connections. That would never end if a waiting call had one.

@@ -123,6 +123,27 @@ async fn a_call_that_has_waited_for_its_lock_skips_the_queue() {
     assert!(positions[0].min(positions[1]) < 10, "{positions:?}");
 }
 
+/// Nothing renews a lock while its call waits for the turn.
+#[tokio::test]
+async fn a_call_gives_its_lock_back_if_the_turn_does_not_come() {
+    let ((_postgres, db), locks) = (start().await, alone());
+    let (begun, go) = (Notify::new(), Notify::new());
+    let account = || locks.lock("account:1").ttl(TTL).wait(DEADLINE).acquire();
+    let held = account().await.unwrap();
+    let leader = locks.lock("leader").ttl(TTL).run(|_| {
+        waiting(single(&db, 1), async {
+            let request = async {
+                begun.notified().await;
+                drop(held);
+                drop(account().await.unwrap());
+                go.notify_one();
+            };
+            tokio::join!(slow(&db, &begun, &go), request).0.unwrap();
+        })
+    });
+    locks.scope(leader).await.unwrap().unwrap();
+}
+
 /// `buffer_unordered` leaves such futures, while the body of its loop runs.
 #[tokio::test]
 async fn a_transaction_that_is_not_polled_is_reported() {

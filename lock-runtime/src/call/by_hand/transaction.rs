@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::Finish;
 use crate::call::fallback::JobResult;
 use crate::call::outcome::table::{Lent, Transaction, table};
-use crate::call::outcome::{Begun, Ran, Value};
+use crate::call::outcome::{Begun, Ran, Stores};
 use crate::call::{Guard, running_lease};
 use crate::database::{Database, Isolation, Session};
 use crate::error::LockError;
@@ -126,7 +126,7 @@ fn run<S, F, T, E>(
     guard: Guard,
     (transaction, mut lent): (Transaction<S>, Lent<S>),
     body: F,
-    value: impl Value<Result<T, E>> + Send + 'static,
+    value: impl Stores<Result<T, E>> + Send + 'static,
 ) -> BoxFuture<'static, Result<Ran<Result<T, E>>, LockError>>
 where
     S: Session,

@@ -34,10 +34,8 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 
     fn encode(&self, value: &W, lease: &LeaseInner) -> Json {
-        let (name, limit) = (
-            lease.options.name,
-            lease.quorum.reserved_memory.max_result_size,
-        );
+        let name = lease.options.name;
+        let limit = lease.quorum.reserved_memory.max_result_size;
         let write = || {
             let json = serde_json::to_vec((self.view)(value)).map_err(|_| "it cannot be written as JSON, for example because the keys of a map are no strings")?;
             if json.len() > limit {
@@ -66,15 +64,11 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
 
     /// The error does not have the message of serde, because that can quote the value.
     fn decode(&self, json: &[u8]) -> Result<W, String> {
-        serde_json::from_slice(json)
-            .map(self.wrap)
-            .map_err(|error| {
-                format!(
-                    "the JSON does not fit `{}` at column {}",
-                    type_name::<T>(),
-                    error.column()
-                )
-            })
+        let value = serde_json::from_slice(json).map_err(|error| {
+            let (name, column) = (type_name::<T>(), error.column());
+            format!("the JSON does not fit `{name}` at column {column}")
+        });
+        value.map(self.wrap)
     }
 }
 
@@ -84,11 +78,8 @@ impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
     /// Requests are only compared if both calls have one, so a rollout can add `request`.
     fn read(&self, options: &LockOptions, content: &Content) -> Result<W, LockError> {
         let (name, key) = (options.name, options.first_key());
-        if options
-            .request_hash()
-            .zip(content.request_hash.as_deref())
-            .is_some_and(|(own, stored)| own != stored)
-        {
+        let hashes = options.request_hash().zip(content.request_hash.as_deref());
+        if hashes.is_some_and(|(own, stored)| own != stored) {
             return Err(LockError::Conflict { key });
         }
         let value = match content.kind {
@@ -115,7 +106,7 @@ impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
     }
 }
 
-impl<W, T: Serialize + DeserializeOwned, E> super::Value<Result<W, E>> for Codec<W, T> {
+impl<W, T: Serialize + DeserializeOwned, E> super::Stores<Result<W, E>> for Codec<W, T> {
     fn write(&self, output: &Result<W, E>, lease: &LeaseInner) -> Option<Json> {
         Some(self.encode(output.as_ref().ok()?, lease))
     }

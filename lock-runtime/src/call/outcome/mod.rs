@@ -125,7 +125,7 @@ pub trait Replay {
 }
 
 /// Converts between the output of a body and its stored result. It is the same value as the [`Replay`].
-pub trait Value<T> {
+pub trait Stores<T> {
     fn write(&self, _: &T, _: &LeaseInner) -> Option<Json> {
         None
     }
@@ -135,7 +135,7 @@ pub trait Value<T> {
     }
 }
 
-impl<T> Value<T> for () {}
+impl<T> Stores<T> for () {}
 
 impl Replay for () {
     type Value = Infallible;

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use super::{Json, NotRun, Outcome, Store};
 use crate::database::claim::{Claimed, claim};
 use crate::database::commit::{commit, roll_back};
+use crate::database::failure::refused;
 use crate::database::receipt::{self, Done};
 use crate::database::rows::Rows;
 use crate::database::{Database, Isolation, Session};
@@ -42,7 +43,7 @@ impl<D: Database> Outcome for Table<'_, D> {
                 };
             match claimed.map_err(NotRun::Error)? {
                 Claimed::Open(open, rows) => {
-                    let (sender, session) = oneshot::channel();
+                    let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
                     Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
                 }
                 Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
@@ -64,7 +65,7 @@ impl<D: Database> Outcome for Table<'_, D> {
 /// An open transaction. If it is dropped, its session rolls back.
 #[derive(Debug)]
 pub struct Transaction<S> {
-    rows: Rows,
+    rows: Box<Rows>,
     session: oneshot::Receiver<S>,
 }
 
@@ -92,21 +93,18 @@ impl<S> Drop for Lent<S> {
 impl<S: Session> Store for Transaction<S> {
     const COMMITS: bool = true;
 
+    /// The result is only in the table, so the nodes get none.
     async fn store(
         mut self,
         lease: &LeaseInner,
         json: Option<Json>,
     ) -> Result<Option<Content>, LockError> {
         let Ok(mut session) = self.session.try_recv() else {
-            let (key, reason) = (
-                lease.options.first_key(),
-                "the function has kept its connection".into(),
-            );
-            return Err(LockError::TransactionRefused { key, reason });
+            let key = lease.options.first_key();
+            return Err(refused(key, "the function has kept its connection"));
         };
-        commit(&mut session, &self.rows, lease, json)
-            .await
-            .map(|()| None)
+        commit(&mut session, &self.rows, lease, json).await?;
+        Ok(None)
     }
 
     async fn undo(mut self, lease: &LeaseInner) {

@@ -243,11 +243,7 @@ impl Grant {
 
     /// The run has succeeded. The release will leave its record.
     pub(crate) fn succeed(&mut self, schedule: Schedule) {
-        let run = self
-            .quorum
-            .runtime
-            .now()
-            .saturating_duration_since(self.sent);
+        let run = self.quorum.runtime.since(self.sent);
         let cleared = match self.found {
             Found::Job { cleared, .. } => cleared,
             _ => 0,

@@ -104,11 +104,7 @@ impl Grant {
                 return Ok(self);
             }
         };
-        let since = self
-            .quorum
-            .runtime
-            .now()
-            .saturating_duration_since(self.sent);
+        let since = self.quorum.runtime.since(self.sent);
         let written = self.write(found.content, found.left.saturating_sub(since));
         Err(NotAcquired::Done(Kept::Result(written.confirmed().await?)))
     }

@@ -16,7 +16,7 @@ use super::catalogue::{
 };
 use super::{ByLabel, METADATA, count, introduce, observe, set};
 use crate::telemetry::{
-    Cancellation, Loss, Outcome, RenewalOutcome, ResultOutcome, TransactionOutcome,
+    Acquisition, Cancellation, Loss, RenewalOutcome, ResultOutcome, TransactionOutcome,
 };
 use crate::util::time;
 
@@ -55,7 +55,7 @@ impl fmt::Debug for Meters {
 
 /// Counts a call without a manager.
 pub(crate) fn count_refused(name: &'static str) {
-    CallMetrics::new(name).call().ended(Outcome::Refused);
+    CallMetrics::new(name).call().ended(Acquisition::Refused);
 }
 
 /// The metrics of one function.
@@ -105,8 +105,8 @@ impl CallMetrics {
         let key = |metric: &'static str| Arc::new(Key::from_parts(metric, vec![label.clone()]));
         Self(Arc::new(Series {
             name,
-            acquisitions: ByLabel::new(ACQUISITIONS, &label, "outcome", Outcome::LABELS),
-            wait: ByLabel::new(WAIT, &label, "outcome", Outcome::LABELS),
+            acquisitions: ByLabel::new(ACQUISITIONS, &label, "outcome", Acquisition::LABELS),
+            wait: ByLabel::new(WAIT, &label, "outcome", Acquisition::LABELS),
             hold: key(HOLD),
             hold_ratio: key(HOLD_RATIO),
             renewals: ByLabel::new(RENEWALS, &label, "outcome", RenewalOutcome::LABELS),
@@ -151,7 +151,7 @@ impl CallMetrics {
             waiters,
             named: self.clone(),
             began: time::now(),
-            outcome: Outcome::Cancelled,
+            outcome: Acquisition::Cancelled,
         }
     }
 
@@ -320,15 +320,11 @@ pub(crate) struct WaitingCall {
     named: CallMetrics,
     waiters: Gauge,
     began: Instant,
-    outcome: Outcome,
+    outcome: Acquisition,
 }
 
 impl WaitingCall {
-    pub(crate) fn metrics(&self) -> &CallMetrics {
-        &self.named
-    }
-
-    pub(crate) fn ended(mut self, outcome: Outcome) {
+    pub(crate) fn ended(mut self, outcome: Acquisition) {
         self.outcome = outcome;
     }
 }

@@ -26,10 +26,11 @@ const ENDINGS: &[(&[&str], &str, [&str; 3])] = &[
     (NO_TRANSACTION,  "err",         ["done",           "acquired",     ""]),
     (TRANSACTION,     "err",         ["done",           "acquired",     "failed"]),
     (NO_TRANSACTION,  "lost",        ["lost",           "acquired",     ""]),
-    (TRANSACTION,     "lost",        ["lost",           "acquired",     "failed"]),
+    (TRANSACTION,     "lost",        ["lost",           "acquired",     "lost"]),
     (NO_TRANSACTION,  "panic",       ["panicked",       "acquired",     ""]),
-    (TRANSACTION,     "panic",       ["panicked",       "acquired",     ""]),
-    (&["plain", "permits", "job", "transaction"], "dropped", ["cancelled", "acquired", ""]),
+    (TRANSACTION,     "panic",       ["panicked",       "acquired",     "failed"]),
+    (&["plain", "permits", "job"], "dropped", ["cancelled", "acquired", ""]),
+    (&["transaction", "job in a table"], "dropped", ["cancelled", "acquired", "failed"]),
     (&["finish", "remember"], "dropped", ["done",       "acquired",     ""]),
     (&["remember in a table"], "dropped", ["done",      "acquired",     "committed"]),
     (NO_TRANSACTION,  "busy",        ["busy",           "busy",         ""]),
@@ -49,9 +50,11 @@ const ENDINGS: &[(&[&str], &str, [&str; 3])] = &[
     (TRANSACTION,     "ended",       ["lost",           "acquired",     "lost"]),
 ];
 
-const AT_COMMIT: &str = "CREATE TABLE at_commit (statement text);
-    CREATE FUNCTION run() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN EXECUTE NEW.statement; RETURN NULL; END';
-    CREATE CONSTRAINT TRIGGER run AFTER INSERT ON at_commit INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION run()";
+const AT_COMMIT: [&str; 3] = [
+    "CREATE TABLE at_commit (statement text)",
+    "CREATE FUNCTION run() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN EXECUTE NEW.statement; RETURN NULL; END'",
+    "CREATE CONSTRAINT TRIGGER run AFTER INSERT ON at_commit INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION run()",
+];
 
 #[derive(Clone)]
 struct Case {
@@ -166,7 +169,7 @@ fn counted(metric: &str, name: &str) -> String {
 
 pub(super) async fn check_each(recorder: &TraceRecorder) {
     let postgres = Postgres::start();
-    postgres.query(AT_COMMIT);
+    postgres.query(&AT_COMMIT.join(";"));
     let db = PgPool::connect(&postgres.url()).await.unwrap();
     create_table(&db).await.unwrap();
     let mut wrong = Vec::new();
