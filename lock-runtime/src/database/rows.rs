@@ -58,10 +58,10 @@ impl Rows {
         session: &mut impl Session,
     ) -> Result<Vec<u8>, DatabaseError> {
         let (dialect, mut answer) = (session.dialect(), Vec::new());
+        let claim = dialect.statements(self.keys.len()).claim;
         for keys in self.batches(dialect) {
             let parameters = [&keys, self.owner(), self.own.as_bytes()];
-            let claimed = session.query(dialect.statements().claim, &parameters);
-            answer.extend(claimed.await?.unwrap_or_default());
+            answer.extend(session.query(claim, &parameters).await?.unwrap_or_default());
         }
         let mut words = answer.splitn(2, |byte| *byte == b' ').map(<[u8]>::to_vec);
         self.table = words.next().unwrap_or_default();
@@ -76,13 +76,13 @@ impl Rows {
         millis: u128,
     ) -> Result<Result<(), NotOurs>, DatabaseError> {
         let (dialect, millis) = (session.dialect(), millis.to_string());
+        let end = dialect.statements(self.keys.len()).end;
         let batches = self.batches(dialect);
         let all = (self.keys.len() / batches.len()).to_string();
         for keys in batches {
             let (own, millis) = (self.own.as_bytes(), millis.as_bytes());
             let parameters = [&keys, own, receipt, millis, self.owner()];
-            let answer = session.query(dialect.statements().end, &parameters).await?;
-            let answer = answer.unwrap_or_default();
+            let answer = session.query(end, &parameters).await?.unwrap_or_default();
             let words: Vec<_> = answer.split(|byte| *byte == b' ').collect();
             return Ok(Err(match *words {
                 [_, table, b"open"] if table != self.table => NotOurs::OtherTable,
@@ -111,7 +111,7 @@ impl Rows {
         session: &mut impl Session,
     ) -> Result<Result<(), DatabaseError>, DatabaseError> {
         let chance = random().map_or(0, |random| random as usize % SWEEP_EVERY);
-        let statements = session.dialect().statements();
+        let statements = session.dialect().statements(self.keys.len());
         for _ in 0..(self.keys.len() + chance) / SWEEP_EVERY {
             session.begin(statements.begin_sweep).await?;
             let deleted = match session.query(statements.sweep, &[]).await {

@@ -29,13 +29,6 @@ macro_rules! postgres_now {
     };
 }
 
-/// Rows are locked in this order, so no two calls wait for each other.
-macro_rules! postgres_keys {
-    () => {
-        " FROM unnest(string_to_array(encode($1, 'escape'), ',')) WITH ORDINALITY AS keys (hex, place) ORDER BY place "
-    };
-}
-
 /// A pool can hand out a connection with an open transaction, in which other callers have written. The first two statements commit
 /// that one together with its settings, and cause no warning if there is none.
 ///
@@ -52,43 +45,56 @@ macro_rules! sqlite_now {
     };
 }
 
-const POSTGRES: Statements = Statements {
-    claim: concat!(
-        "WITH claimed AS (INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) SELECT decode(hex, 'hex'), $2::bytea, (",
-        postgres_now!(),
-        " / 3600000 + 169) * 3600000",
-        postgres_keys!(),
-        "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
-        "RETURNING key, receipt, receipt_ends_ms - ",
-        postgres_now!(),
-        " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
-        "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
-    ),
-    end: concat!(
-        "WITH ended AS (INSERT INTO lock_claims_v1 AS claim (key, owner) SELECT decode(hex, 'hex'), 'missing'",
-        postgres_keys!(),
-        "ON CONFLICT (key) DO UPDATE SET owner = 'ended', ",
-        "receipt = CASE WHEN claim.key = $2 AND length($3::bytea) > 0 THEN $3 ELSE claim.receipt END, ",
-        "receipt_ends_ms = CASE WHEN claim.key = $2 AND length($3) > 0 THEN ",
-        postgres_now!(),
-        " + encode($4, 'escape')::bigint ELSE claim.receipt_ends_ms END, ",
-        "expires_ms = CASE WHEN claim.key = $2 THEN GREATEST(claim.expires_ms, ",
-        postgres_now!(),
-        " + encode($4, 'escape')::bigint) ELSE claim.expires_ms END ",
-        "WHERE claim.owner = $5 AND current_setting('lock_runtime.transaction', true) = 'open' RETURNING owner) ",
-        "SELECT convert_to(concat_ws(' ', count(*), 'lock_claims_v1'::regclass::oid, current_setting('lock_runtime.transaction', true)), 'UTF8') ",
-        "FROM ended WHERE owner = 'ended'",
-    ),
-    begin_sweep: concat!(
-        postgres_begin_short!(),
-        "'10s'; SET LOCAL synchronous_commit = off"
-    ),
-    sweep: concat!(
-        "DELETE FROM lock_claims_v1 WHERE key = ANY (ARRAY(SELECT key FROM lock_claims_v1 WHERE expires_ms < ",
-        postgres_now!(),
-        " ORDER BY expires_ms LIMIT 256 FOR UPDATE SKIP LOCKED)) RETURNING '-'::bytea",
-    ),
-};
+macro_rules! postgres {
+    ($keys:literal) => {
+        Statements {
+            claim: concat!(
+                "WITH claimed AS (INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) SELECT decode(hex, 'hex'), $2::bytea, (",
+                postgres_now!(),
+                " / 3600000 + 169) * 3600000",
+                $keys,
+                "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
+                "RETURNING key, receipt, receipt_ends_ms - ",
+                postgres_now!(),
+                " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
+                "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
+            ),
+            end: concat!(
+                "WITH ended AS (INSERT INTO lock_claims_v1 AS claim (key, owner) SELECT decode(hex, 'hex'), 'missing'",
+                $keys,
+                "ON CONFLICT (key) DO UPDATE SET owner = 'ended', ",
+                "receipt = CASE WHEN claim.key = $2 AND length($3::bytea) > 0 THEN $3 ELSE claim.receipt END, ",
+                "receipt_ends_ms = CASE WHEN claim.key = $2 AND length($3) > 0 THEN ",
+                postgres_now!(),
+                " + encode($4, 'escape')::bigint ELSE claim.receipt_ends_ms END, ",
+                "expires_ms = CASE WHEN claim.key = $2 THEN GREATEST(claim.expires_ms, ",
+                postgres_now!(),
+                " + encode($4, 'escape')::bigint) ELSE claim.expires_ms END ",
+                "WHERE claim.owner = $5 AND current_setting('lock_runtime.transaction', true) = 'open' RETURNING owner) ",
+                "SELECT convert_to(concat_ws(' ', count(*), 'lock_claims_v1'::regclass::oid, current_setting('lock_runtime.transaction', true)), 'UTF8') ",
+                "FROM ended WHERE owner = 'ended'",
+            ),
+            begin_sweep: concat!(
+                postgres_begin_short!(),
+                "'10s'; SET LOCAL synchronous_commit = off"
+            ),
+            sweep: concat!(
+                "DELETE FROM lock_claims_v1 WHERE key = ANY (ARRAY(SELECT key FROM lock_claims_v1 WHERE expires_ms < ",
+                postgres_now!(),
+                " ORDER BY expires_ms LIMIT 256 FOR UPDATE SKIP LOCKED)) RETURNING '-'::bytea",
+            ),
+        }
+    };
+}
+
+/// Rows are locked in the order of the keys, so no two calls wait for each other.
+const POSTGRES: Statements = postgres!(
+    " FROM unnest(string_to_array(encode($1, 'escape'), ',')) WITH ORDINALITY AS keys (hex, place) ORDER BY place "
+);
+
+/// This is faster than a list with one key.
+const POSTGRES_ONE_KEY: Statements =
+    postgres!(" FROM (SELECT encode($1, 'escape')) AS keys (hex) ");
 
 /// The claim is a part of the transaction of the body. So a rollback restores the earlier owner, and `end` returns no row.
 const SQLITE: Statements = Statements {
@@ -131,8 +137,9 @@ pub(super) const LACKS_POLICY: &str = concat!(
 );
 
 impl Dialect {
-    pub(super) fn statements(self) -> &'static Statements {
+    pub(super) fn statements(self, keys: usize) -> &'static Statements {
         match self {
+            Self::Postgres if keys == 1 => &POSTGRES_ONE_KEY,
             Self::Postgres => &POSTGRES,
             Self::Sqlite => &SQLITE,
         }
