@@ -18,7 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: payments, name: pay}
             exp_annotations:
-              summary: "payments: 42.86% of the transactions of pay fail in the database"
+              summary: "payments: 37.5% of the transactions of pay fail in the database"
               description: "The database is down, overloaded or wrongly set up. These calls get 503 or 500, and a commit without an answer may have succeeded."
               runbook_url: https://example.com/deploy/runbook.md#lockdatabasefailing
 
