@@ -12,8 +12,9 @@ use crate::lease::current::{self, Running};
 
 /// Panics if this code does not run under a lock. Use it in functions that must never be called without one.
 ///
-/// It must be called in the body of a function under `#[distributed_lock]`, in the closure of [`LockRequest::run`], or
-/// in a future that they await. A spawned task does not count, because it can outlive the lock. A [`Lease`] that was
+/// It must be called in the body of a function under `#[distributed_lock]`, in the closure of
+/// [`LockRequest::run`](crate::LockRequest::run), or in a future that they await.
+/// A spawned task does not count, because it can outlive the lock. A [`Lease`] that was
 /// acquired by hand does not count either.
 ///
 /// # Panics

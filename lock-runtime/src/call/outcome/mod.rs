@@ -7,7 +7,7 @@
 //! | `remember` | the nodes look for its result | a result that the release leaves |
 //! | `transaction` | the nodes look, and then the [table] | a commit with its receipt |
 
-#![expect(
+#![allow(
     private_interfaces,
     private_bounds,
     clippy::missing_errors_doc,
