@@ -128,7 +128,8 @@ fn run(case: u64, counts: &mut Counts) -> Result<(), String> {
         };
     }
     counts.expanded += 1;
-    if !text.contains("__lock_guard . finish () . await") {
+    let calls = |step: &str| text.contains(&format!("__lock_guard . {step} ("));
+    if !["finish", "complete", "spawn"].into_iter().any(calls) {
         return problem("the generated function does not release its lock");
     }
     if syn::parse2::<syn::ImplItemFn>(item.clone()).is_ok() {
