@@ -47,6 +47,7 @@ pub(super) fn workers(
         let stream = 16 + (client * 16 + worker) as u64;
         let worker = Worker {
             client,
+            number: worker,
             manager: manager.clone(),
             nodes: nodes.clone(),
             clock,
@@ -96,6 +97,8 @@ fn wall_clock(now: u64, errors: &[(u64, i64)]) -> SystemTime {
 
 struct Worker {
     client: usize,
+    /// Its position among the workers of its client.
+    number: usize,
     manager: LockManager,
     nodes: Vec<Arc<dyn Node>>,
     clock: Clock,
