@@ -5,7 +5,7 @@
 //! possible: the scripts on a node (`node.rs`) and the behavior of a client (`client.rs`).
 //!
 //! Another model, [`records`], checks the records that jobs with `every` and `tick` leave on the nodes. A third one,
-//! [`results`], checks `remember`, and [`marks`] checks its point of no return.
+//! [`results`], checks `remember`, and [`marks`] checks its point of no return. [`table`] checks both in the database.
 //!
 //! # What can happen
 //!
@@ -72,6 +72,7 @@ pub mod records;
 mod request;
 pub mod results;
 mod state;
+pub mod table;
 
 pub use model::{FENCES_GROW, NO_RETURN, NOTHING_LEFT, ONE_HOLDER};
 pub use protocol::{Flaw, Protocol};

@@ -10,3 +10,4 @@ mod records;
 mod renewal;
 mod resize;
 mod results;
+mod table;
