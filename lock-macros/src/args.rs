@@ -52,6 +52,8 @@ pub(crate) struct Options {
     pub(crate) transaction: Option<Ident>,
     /// The name of a variant of `Isolation`.
     pub(crate) isolation: Option<Ident>,
+    /// The position of `redis = optional`.
+    pub(crate) optional: Option<Span>,
     pub(crate) lease: Option<Ident>,
     pub(crate) fenced: Option<Expr>,
     pub(crate) permits: Option<Expr>,
@@ -218,6 +220,9 @@ const ARGUMENTS: &[Argument] = &[
     }),
     argument("isolation", "serializable", |draft, value| {
         set(&mut draft.options.isolation, transaction::isolation(&value))
+    }),
+    argument("redis", "optional", |draft, value| {
+        transaction::redis(&value).map(|optional| draft.options.optional = optional)
     }),
     argument("wait", "\"2s\"", |draft, value| {
         values::wait(value).map(|wait| draft.options.wait = wait)

@@ -72,6 +72,10 @@ impl Keys {
         }
     }
 
+    pub(crate) fn are_several(&self) -> bool {
+        matches!(self, Self::All(keys) if keys.len() > 1)
+    }
+
     /// Whether `name` itself is a key, so that computing the keys moves it.
     pub(crate) fn moves(&self, name: &Ident) -> bool {
         let is_name = |key: &Key| matches!(key, Key::Expr(value) if is_path(value, name));

@@ -69,8 +69,8 @@ pub use admin::check::{
     DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity,
 };
 pub use admin::{
-    Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease, Permit,
-    StoredResult,
+    Cleared, Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease,
+    Permit, ReceiptKind, StoredResult, WithDatabase,
 };
 pub use call::{Finish, assert_held};
 #[cfg(feature = "remember")]
@@ -145,6 +145,8 @@ pub mod __private {
     pub use ::std::format;
     pub use ::std::time::Duration;
 
+    #[cfg(feature = "remember")]
+    pub use crate::call::outcome::results::results_in;
     pub use crate::call::outcome::table::table;
     pub use crate::call::outcome::{Begun, Nodes, Ran};
     pub use crate::call::{

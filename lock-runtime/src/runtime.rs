@@ -23,7 +23,8 @@ use crate::util::time;
 
 #[derive(Debug)]
 pub(crate) struct Runtime {
-    follows_caller: bool,
+    /// All nodes are in memory.
+    pub(crate) follows_caller: bool,
     own: OnceCell<OwnThread>,
 }
 

@@ -1,7 +1,7 @@
 //! The table of conflicts in `docs/attribute.md`. The tests of the attribute, of the runtime and of `lockctl` read it.
 
 /// The settings whose pairs are tested.
-const SETTINGS: [&str; 13] = [
+const SETTINGS: [&str; 14] = [
     "keys",
     "hold_at_least",
     "max_hold",
@@ -15,6 +15,7 @@ const SETTINGS: [&str; 13] = [
     "tick",
     "remember",
     "transaction",
+    "redis = optional",
 ];
 
 /// Each pair of settings, and whether the attribute, or else the other ways to call, have to refuse it.
@@ -33,7 +34,11 @@ pub fn pairs(is_attribute: bool) -> Vec<([&'static str; 2], bool)> {
     let refuses = |one, other| {
         rows.iter().any(|row| {
             let has = |cell: usize, setting| names(row[cell]).any(|name| name == setting);
-            has(0, one) && has(1, other) && (is_attribute || row[2].trim() == "all")
+            // `redis = optional` is tested together with the `transaction` that it needs.
+            let has = |cell, setting| {
+                has(cell, setting) || setting == "redis = optional" && has(cell, "transaction")
+            };
+            has(0, one) && has(1, other) && (is_attribute || row[2].trim().starts_with("all"))
         })
     };
     let pairs = (0..SETTINGS.len())

@@ -25,7 +25,9 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
         background_with_record(options, seen),
         needs(seen, "request", "remember", "\"24h\""),
         needs(seen, "on_replay", "remember", "\"24h\""),
-        needs(seen, "database", "transaction", "tx"),
+        database_stores_nothing(seen),
+        keys_without_request(seen),
+        optional_with(options, seen),
         needs(seen, "isolation", "transaction", "tx"),
         transaction_without_database(seen),
         transaction_hides_lease(options),
@@ -115,7 +117,7 @@ fn remember_with(seen: &[Ident]) -> Option<Error> {
     seen.iter().find(|name| *name == "remember")?;
     seen.iter().find_map(|name| {
         let problem = match name.to_string().as_str() {
-            "keys" => RESULT_WITH_KEYS,
+            "keys" if !has(seen, "transaction") => RESULT_WITH_KEYS,
             "every" | "tick" | "cron" => RESULT_OF_JOB,
             "hold_at_least" => RESULT_WITH_HOLD,
             _ => return None,
@@ -124,7 +126,7 @@ fn remember_with(seen: &[Ident]) -> Option<Error> {
     })
 }
 
-const RESULT_WITH_KEYS: &str = "`remember` works with one key: use `key` for the request, and lock the others with a second attribute below this one";
+const RESULT_WITH_KEYS: &str = "`remember` works with one key, unless the function has `transaction`: add that, or lock the other keys with a second attribute below this one";
 const RESULT_OF_JOB: &str = "a job stores no result: remove `remember`, or remove the schedule and put the period into the key";
 const RESULT_WITH_HOLD: &str =
     "`remember` already keeps the function from running again: remove `hold_at_least`";
@@ -145,9 +147,8 @@ fn permits_with(options: &Options, seen: &[Ident]) -> Option<Error> {
 fn background_with_record(options: &Options, seen: &[Ident]) -> Option<Error> {
     let position = options.background?;
     let stores = |name: &&Ident| {
-        ["remember", "cron", "every", "tick"]
-            .iter()
-            .any(|word| *name == word)
+        let is_schedule = ["cron", "every", "tick"].iter().any(|word| *name == word);
+        is_schedule || *name == "remember" && !has(seen, "transaction")
     };
     let name = seen.iter().find(stores)?;
     let problem = format!(
@@ -162,6 +163,43 @@ fn needs(seen: &[Ident], argument: &str, needed: &str, example: &str) -> Option<
     seen.iter()
         .all(|name| name != needed)
         .then(|| Error::new(name.span(), problem))
+}
+
+fn has(seen: &[Ident], argument: &str) -> bool {
+    seen.iter().any(|name| name == argument)
+}
+
+fn database_stores_nothing(seen: &[Ident]) -> Option<Error> {
+    let name = seen.iter().find(|name| *name == "database")?;
+    let problem = "`database` has no effect alone: add `transaction = tx` for work in the database, or `remember = \"24h\"` to store the result there";
+    (!has(seen, "transaction") && !has(seen, "remember")).then(|| Error::new(name.span(), problem))
+}
+
+fn keys_without_request(seen: &[Ident]) -> Option<Error> {
+    let name = seen.iter().find(|name| *name == "keys")?;
+    let problem = "the first of the `keys` gets the result, so a wrong order would return the result of another call: add `request = &order`";
+    (has(seen, "remember") && has(seen, "transaction") && !has(seen, "request"))
+        .then(|| Error::new(name.span(), problem))
+}
+
+fn optional_with(options: &Options, seen: &[Ident]) -> Option<Error> {
+    let position = options.optional?;
+    if !has(seen, "transaction") {
+        let problem = "without Redis, only a transaction excludes other calls: add `database = self.db, transaction = tx`, or remove `redis = optional`";
+        return Some(Error::new(position, problem));
+    }
+    seen.iter().find_map(|name| {
+        let problem = match name.to_string().as_str() {
+            "every" => "only Redis knows the last run of `every`: use `cron` or `tick`",
+            "fenced" if options.fenced.as_ref().is_some_and(is_true) => {
+                "fencing tokens come from Redis: remove `fenced`"
+            }
+            "hold_at_least" => "only Redis keeps a lock after its function: remove `hold_at_least`",
+            _ => return None,
+        };
+        let problem = format!("{problem}, or remove `redis = optional`");
+        Some(Error::new(name.span(), problem))
+    })
 }
 
 fn transaction_without_database(seen: &[Ident]) -> Option<Error> {

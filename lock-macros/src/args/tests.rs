@@ -313,7 +313,7 @@ fn every_example_is_valid() {
             "request" | "on_replay" => text.push("remember = LIFE".into()),
             "database" => text.push("transaction = tx".into()),
             "transaction" => text.push("database = db".into()),
-            "isolation" => text.push("database = db, transaction = tx".into()),
+            "isolation" | "redis" => text.push("database = db, transaction = tx".into()),
             _ => {}
         }
         let text = text.join(", ");
@@ -383,6 +383,9 @@ fn it_refuses_exactly_the_pairs_of_the_table() {
             "cron" => r#"cron = "@daily""#.to_owned(),
             "tick" => "tick = due".to_owned(),
             "transaction" => "database = db, transaction = tx".to_owned(),
+            "redis = optional" if !pair.contains(&"transaction") => {
+                "database = db, transaction = tx, redis = optional".to_owned()
+            }
             whole => whole.to_owned(),
         });
         let key = if pair.contains(&"keys") {

@@ -1,5 +1,6 @@
-//! The values of `database`, `transaction`, `isolation` and `on_replay`.
+//! The values of `database`, `transaction`, `isolation`, `redis` and `on_replay`.
 
+use proc_macro2::Span;
 use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::{Error, Expr, ExprLit, Ident, Lit, Result};
@@ -51,6 +52,18 @@ pub(super) fn isolation(value: &Expr) -> Result<Ident> {
         value => Err(Error::new_spanned(
             value,
             "`isolation` must be `serializable` or `repeatable_read`: leave it out for the default of the database",
+        )),
+    }
+}
+
+pub(super) fn redis(value: &Expr) -> Result<Option<Span>> {
+    check_quotes("redis", value, &["required", "optional"])?;
+    match value {
+        value if is_word(value, "required") => Ok(None),
+        value if is_word(value, "optional") => Ok(Some(value.span())),
+        value => Err(Error::new_spanned(
+            value,
+            "`redis` must be `required` or `optional`: to choose the servers, use `manager` or `LOCK_NODES`",
         )),
     }
 }

@@ -62,6 +62,9 @@ impl Call<'_> {
     fn table(&self, database: &Expr) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
         let database = quote_spanned!(generated_at(database.span())=> &(#database));
+        if self.options.transaction.is_none() {
+            return quote_spanned!(mixed=> #krate::__private::results_in(#database));
+        }
         let isolation = self.options.isolation.as_ref().map_or_else(
             || quote_spanned!(mixed=> #krate::__private::None),
             |level| quote_spanned!(mixed=> #krate::__private::Some(#krate::transaction::Isolation::#level)),

@@ -95,6 +95,9 @@ fn check_no_return(args: &Args, function: &Function) -> syn::Result<()> {
         Some(_) if !options.finishes() => {
             "after `point_of_no_return`, the body has to reach its end: remove `on_cancel = stop`"
         }
+        Some(_) if options.optional.is_some() || args.keys.are_several() => {
+            "`point_of_no_return` does not work with `redis = optional` or `keys`: use `key`, and `database` without `transaction`"
+        }
         Some(_) => return Ok(()),
     };
     let call = options

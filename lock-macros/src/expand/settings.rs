@@ -80,6 +80,9 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
     if let Some(position) = options.background {
         set("release_in_background", position, TokenStream::new());
     }
+    if let Some(position) = options.optional {
+        set("redis_is_optional", position, TokenStream::new());
+    }
     if let Some(permits) = &options.permits {
         set("permits", permits.span(), permits.to_token_stream());
     }

@@ -26,7 +26,7 @@ pub(super) struct Enclosed(Arc<LeaseInner>);
 
 impl Enclosed {
     pub(super) fn of(options: &LockOptions) -> Option<Self> {
-        let takes_turns = options.has_transaction || options.body == Body::Transaction;
+        let takes_turns = options.has_transaction() || options.body == Body::Transaction;
         let enclosed = Self(takes_turns.then(current::innermost)??);
         enclosed.shared().is_some().then_some(enclosed)
     }

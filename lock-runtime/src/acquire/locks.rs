@@ -9,7 +9,7 @@ use super::wait::{Asking, Attempted};
 use super::{Grants, Wish};
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
-use crate::local_queue::{Turn, handover};
+use crate::local_queue::{NextTurn, Turn, handover};
 use crate::node::Remaining;
 use crate::quorum::{Grant, NotAcquired, Strategy, Wanted, longest_attempt};
 
@@ -19,7 +19,7 @@ const EXPECT_BUSY: u8 = 64;
 
 pub(super) struct Locks<'a> {
     wish: Wish<'a>,
-    /// Empty while a call with several keys pauses, so that other callers can have the free ones.
+    /// While a call with several keys pauses, it has only the first ones, or none.
     turns: PerKey<Turn>,
     is_first: bool,
     /// Exists if the last attempt expects a busy lock.
@@ -30,8 +30,10 @@ impl Asking for Locks<'_> {
     type Held = Grants;
 
     async fn queue(&mut self) -> Result<(), NotAcquired> {
-        if self.turns.is_empty() {
-            let next = Box::pin(self.wish.wait_for_turns()).await?;
+        if self.turns.len() < self.wish.options.keys.len() {
+            let kept = self.turns.drain(..);
+            let kept = kept.map(|turn| NextTurn { grant: None, turn }).collect();
+            let next = Box::pin(self.wish.wait_for_turns(kept)).await?;
             self.turns = next.into_iter().map(|next| next.turn).collect();
         }
         Ok(())
@@ -62,7 +64,11 @@ impl Asking for Locks<'_> {
                 .fetch_update(Relaxed, Relaxed, one_less);
             self.remaining = counted.is_ok().then(Remaining::default);
         }
-        let grants = self.acquire_all(strategy).await;
+        let grants = if options.redis_is_optional {
+            Box::pin(self.wish.even_in_outage(self.acquire_all(strategy))).await
+        } else {
+            self.acquire_all(strategy).await
+        };
         if !acquirer.quorum.lifecycle.admits(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
         }
@@ -70,7 +76,7 @@ impl Asking for Locks<'_> {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
                 for turn in &self.turns {
-                    turn.record_done(options.lookup(), &record);
+                    turn.record_done(options.lookup_at(turn.key()), &record);
                 }
                 return Err(NotAcquired::Done(record));
             }
@@ -95,7 +101,7 @@ impl Asking for Locks<'_> {
             }
         }
         if self.turns.len() > 1 {
-            self.turns.clear();
+            self.keep_place(&error);
         }
         Ok(Attempted::Failed(error))
     }
@@ -111,6 +117,23 @@ impl<'a> Locks<'a> {
         }
     }
 
+    /// Gives up the turns of free keys, so that other callers can have them. It keeps the turn of the busy key if it can, because
+    /// otherwise later callers of all processes would overtake it.
+    ///
+    /// Turns are taken in order, so that needs the earlier ones too. Only a call with `remember` keeps those, as two attributes would.
+    fn keep_place(&mut self, error: &LockError) {
+        let is_busy = |turn: &Turn| error.is_busy() && Some(turn.key().as_str()) == error.key();
+        let busy = self.turns.iter().position(is_busy);
+        let busy = busy.filter(|busy| *busy == 0 || self.wish.options.remember.is_some());
+        self.turns.truncate(busy.map_or(0, |busy| busy + 1));
+        if let Some((busy, earlier)) = self.turns.split_last() {
+            let now = self.wish.acquirer.quorum.runtime.now();
+            for turn in earlier {
+                turn.record_wait(Some(busy.key()), now);
+            }
+        }
+    }
+
     /// Whether the attempt has waited long for its place. A last attempt would wait as long again.
     fn is_far_too_late(&self) -> bool {
         let attempt = longest_attempt(self.wish.acquirer.quorum.node_timeout);
@@ -122,7 +145,7 @@ impl<'a> Locks<'a> {
     /// Acquires the locks in their order. If one fails, the others are released.
     async fn acquire_all(&self, strategy: Strategy) -> Result<PerKey<Grant>, NotAcquired> {
         let turns = &*self.turns;
-        let (ttl, lookup) = (self.wish.options.ttl, self.wish.options.lookup());
+        let ttl = self.wish.options.ttl;
         let mut grants = PerKey::with_capacity(turns.len());
         for turn in turns {
             let tokens = match turns {
@@ -135,7 +158,7 @@ impl<'a> Locks<'a> {
             let quorum = &self.wish.acquirer.quorum;
             let wanted = Wanted {
                 tokens,
-                lookup,
+                lookup: self.wish.options.lookup_at(turn.key()),
                 origin: self.wish.options.origin,
                 remaining: self.remaining.clone(),
                 ..Wanted::new(turn.key(), ttl)

@@ -6,6 +6,7 @@
 mod in_turn;
 mod locks;
 mod long_wait;
+mod outage;
 mod permits;
 mod release_watch;
 mod standby;
@@ -30,6 +31,7 @@ use crate::telemetry::CallMetrics;
 
 use in_turn::Enclosed;
 use locks::Locks;
+use outage::Outage;
 
 type Grants = PerKey<(Turn, Grant)>;
 
@@ -45,6 +47,7 @@ pub(crate) struct Acquirer {
     pub(crate) is_unavailable: bool,
     /// How many more calls expect a busy lock, because an earlier one was busy.
     expect_busy: AtomicU8,
+    outage: Outage,
 }
 
 fn new_queue(quorum: &Quorum) -> LocalQueue {
@@ -61,6 +64,7 @@ impl Acquirer {
             max_ttl,
             is_unavailable: false,
             expect_busy: AtomicU8::new(0),
+            outage: Outage::default(),
         }
     }
 
@@ -71,7 +75,7 @@ impl Acquirer {
     )]
     pub(crate) fn acquire(
         &self,
-        options: LockOptions,
+        mut options: LockOptions,
         metrics: &CallMetrics,
         attempts: &mut u32,
     ) -> impl Future<Output = Result<Lease, NotAcquired>> {
@@ -79,7 +83,8 @@ impl Acquirer {
             let _admitted = self.quorum.admit(&options.keys)?;
             let started = self.quorum.runtime.now();
             let until = match options.wait.and_then(|wait| started.checked_add(wait)) {
-                end if self.is_unavailable || end == Some(started) => Until::FirstAttempt,
+                _ if self.is_unavailable && !options.redis_is_optional => Until::FirstAttempt,
+                end if end == Some(started) => Until::FirstAttempt,
                 end => end.map_or(Until::Forever, Until::Deadline),
             };
             let acquired = {
@@ -105,9 +110,21 @@ impl Acquirer {
                 let elapsed = self.quorum.runtime.since(started);
                 match error {
                     done @ NotAcquired::Done(_) => done,
+                    // Another call of this process has the turn, and waits for the nodes.
+                    NotAcquired::Refused(LockError::NoQuorum { key, votes, .. })
+                        if options.redis_is_optional && !votes.is_empty() =>
+                    {
+                        let busy = LockError::busy(&key, options.ttl, Vec::new());
+                        self.explain(busy, elapsed).into()
+                    }
                     NotAcquired::Refused(error) => self.explain(error, elapsed).into(),
                 }
             })?;
+            if options.redis_is_optional {
+                // The call may wait for its rows for the rest of that time.
+                let waited = self.quorum.runtime.since(started);
+                options.wait = options.wait.map(|wait| wait.saturating_sub(waited));
+            }
             self.quorum.counters.acquired.add();
             let metrics = metrics.clone();
             let lease = Lease::new(&self.quorum, &self.renewers, options, metrics, grants);
@@ -168,11 +185,12 @@ impl Wish<'_> {
                     (Some(_), _) => Box::pin(self.turns_unless_stored()).await?,
                     // Most calls have one key, and their future needs no room for earlier turns.
                     (None, [key]) => [self.wait_for_turn(key, &[]).await?].into(),
-                    (None, _) => Box::pin(self.wait_for_turns()).await?,
+                    (None, _) => Box::pin(self.wait_for_turns(PerKey::new())).await?,
                 };
                 if let [only] = &mut *next
                     && let Some(grant) = only.grant.take()
-                    && let Some(grant) = handover::take_over(grant, self.options.needs())
+                    && let Some(grant) =
+                        handover::take_over(grant, self.options.needs(only.turn.key()))
                 {
                     if !self.acquirer.quorum.lifecycle.admits(self.options.origin) {
                         return Err(LockError::shutting_down(&grant.key).into());
@@ -202,10 +220,12 @@ impl Wish<'_> {
         }
     }
 
-    /// Waits in the queue of each key, in the same order as all other callers.
-    async fn wait_for_turns(&self) -> Result<PerKey<NextTurn>, NotAcquired> {
-        let mut turns: PerKey<NextTurn> = PerKey::with_capacity(self.options.keys.len());
-        for key in &self.options.keys {
+    /// Waits in the queue of each key, in the same order as all other callers. `turns`: those that the caller has already.
+    async fn wait_for_turns(
+        &self,
+        mut turns: PerKey<NextTurn>,
+    ) -> Result<PerKey<NextTurn>, NotAcquired> {
+        for key in self.options.keys.iter().skip(turns.len()) {
             let turn = self.wait_for_turn(key, &turns).await?;
             turns.push(turn);
         }
@@ -219,7 +239,7 @@ impl Wish<'_> {
         earlier: &[NextTurn],
     ) -> Result<NextTurn, NotAcquired> {
         let (queue, now) = (&self.acquirer.queue, self.acquirer.quorum.runtime.now());
-        let place = match queue.join(key, self.options.needs(), self.until, now) {
+        let place = match queue.join(key, self.options.needs(key), self.until, now) {
             Ok(turn) => return Ok(NextTurn { grant: None, turn }),
             Err(place) => place?,
         };
@@ -241,7 +261,7 @@ impl Wish<'_> {
         if was_hidden {
             self.look_for_result().await?;
         }
-        let turns = self.wait_for_turns().await;
+        let turns = self.wait_for_turns(PerKey::new()).await;
         let is_busy = matches!(&turns, Err(NotAcquired::Refused(error)) if error.is_busy());
         if is_busy && !was_hidden && queue.may_hide_result(&key) {
             self.look_for_result().await?;

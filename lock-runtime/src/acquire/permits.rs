@@ -70,7 +70,10 @@ impl Wish<'_> {
     ) -> Result<Turn, NotAcquired> {
         let Self { options, until, .. } = self;
         let (key, now) = (options.first_key(), self.acquirer.quorum.runtime.now());
-        let place = match set.queue.join_as(number, &key, options.needs(), until, now) {
+        let place = match set
+            .queue
+            .join_as(number, &key, options.needs(&key), until, now)
+        {
             Ok(first) => return Ok(first),
             Err(place) => place?,
         };
@@ -168,7 +171,9 @@ impl Asking for Search<'_> {
 impl Search<'_> {
     fn take_offer(&self) -> Option<Held> {
         let now = self.wish.acquirer.quorum.runtime.now();
-        let held = self.set.take_offer(self.wish.options.needs(), now)?;
+        let held = self
+            .set
+            .take_offer(self.wish.options.needs(&self.wish.options.first_key()), now)?;
         self.wish.count_handover();
         Some(held)
     }

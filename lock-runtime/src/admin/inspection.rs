@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::database::receipt::{Done, Mark, Receipt, Stored};
 use crate::error::LastRun;
 use crate::key::LockKey;
 use crate::node::{Holder, KeptResult, KeyState, Kind, NodeError, latest};
@@ -26,12 +27,51 @@ pub struct Inspection {
     pub result: Option<StoredResult>,
     /// A function has passed its point of no return, and has no result. If the lock is held, it may still be running.
     pub doubt: Option<Doubt>,
+    /// The table has a receipt for this key. Only [`WithDatabase`](crate::WithDatabase) looks there, and adds it to the three fields above.
+    pub receipt: Option<ReceiptKind>,
+    /// How long ago an operator has [asked for a run](crate::LockManager::request_run), while that request lasts.
+    pub run_requested: Option<Duration>,
     /// The [permits](crate::LockRequest::permits) from 1 that are not free, in order. Permit 0 is the lock itself, which
     /// `nodes` and [`status`](Self::status) describe.
     pub permits: Vec<Permit>,
     /// Why `permits` may be incomplete, in words for an operator.
     pub permits_error: Option<Arc<str>>,
     needed: usize,
+}
+
+/// What the table `lock_claims_v1` has for a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReceiptKind {
+    /// The run of a job.
+    JobRun,
+    /// The result of a function with `remember`.
+    Stored,
+    /// The mark of a point of no return.
+    Mark,
+    /// It is from another program, or from a later version.
+    Unreadable,
+}
+
+impl ReceiptKind {
+    /// One word for programs: `run`, `result`, `mark` or `unreadable`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::JobRun => "run",
+            Self::Stored => "result",
+            Self::Mark => "mark",
+            Self::Unreadable => "unreadable",
+        }
+    }
+}
+
+/// Where a mark or a result is, by the number of its nodes.
+fn place(nodes: usize) -> String {
+    match nodes {
+        0 => "in the database".to_owned(),
+        _ => format!("on {nodes} of the nodes"),
+    }
 }
 
 /// A permit that is not free.
@@ -52,7 +92,7 @@ pub struct Doubt {
     pub age: Duration,
     /// How long the nodes keep the mark.
     pub remaining: Duration,
-    /// How many nodes have it.
+    /// How many nodes have it. Zero if it is in the database.
     pub nodes: usize,
 }
 
@@ -88,8 +128,8 @@ impl fmt::Display for Doubt {
         let (age, remaining) = (Long(self.age), Long(self.remaining));
         write!(
             f,
-            "marked {age} ago, on {} of the nodes, expires in {remaining}",
-            self.nodes
+            "marked {age} ago, {}, expires in {remaining}",
+            place(self.nodes)
         )
     }
 }
@@ -102,7 +142,7 @@ pub struct StoredResult {
     pub bytes: Option<usize>,
     /// How long the nodes keep it.
     pub remaining: Duration,
-    /// How many nodes have it.
+    /// How many nodes have it. Zero if it is in the database.
     pub nodes: usize,
 }
 
@@ -125,8 +165,8 @@ impl fmt::Display for StoredResult {
         }
         write!(
             f,
-            ", on {} of the nodes, expires in {}",
-            self.nodes,
+            ", {}, expires in {}",
+            place(self.nodes),
             Long(self.remaining)
         )
     }
@@ -229,10 +269,48 @@ impl Inspection {
             last_run,
             result,
             doubt,
+            receipt: None,
+            run_requested: None,
             permits: Vec::new(),
             permits_error: None,
             needed,
         }
+    }
+
+    /// Adds what the table has. A call finds a result in Redis first.
+    pub(super) fn add(&mut self, stored: &Stored) {
+        let (remaining, nodes) = (stored.left, 0);
+        self.receipt = Some(match stored.read() {
+            None => ReceiptKind::Unreadable,
+            Some(Receipt::Done(Done::Run(run))) => {
+                if self
+                    .last_run
+                    .as_ref()
+                    .is_none_or(|last| last.tick < run.tick)
+                {
+                    self.last_run = Some(run);
+                }
+                ReceiptKind::JobRun
+            }
+            Some(Receipt::Done(Done::Result(content))) => {
+                let bytes = (content.kind == Kind::Value).then_some(content.payload.len());
+                self.result.get_or_insert(StoredResult {
+                    bytes,
+                    remaining,
+                    nodes,
+                });
+                self.doubt = None;
+                ReceiptKind::Stored
+            }
+            Some(Receipt::Mark(Mark { age, .. })) => {
+                self.doubt = Some(Doubt {
+                    age,
+                    remaining,
+                    nodes,
+                });
+                ReceiptKind::Mark
+            }
+        });
     }
 
     /// The state on all nodes together. It may look [split](LockStatus::Split) while the lock goes to another owner.
@@ -373,6 +451,12 @@ impl fmt::Display for Inspection {
         }
         if let Some(doubt) = &self.doubt {
             writeln!(f, "in doubt: {doubt}")?;
+        }
+        if let Some(receipt) = self.receipt {
+            writeln!(f, "in the database: {}", receipt.name())?;
+        }
+        if let Some(age) = self.run_requested {
+            writeln!(f, "run requested: {} ago", Long(age))?;
         }
         if !self.permits.is_empty() {
             write!(f, "\npermit 0 on each node:")?;

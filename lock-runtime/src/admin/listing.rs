@@ -1,6 +1,6 @@
 //! Lists the locks and jobs under a prefix.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,12 +11,15 @@ use tokio::sync::oneshot;
 
 use super::inspection::{Inspection, LockStatus, left};
 use super::permits;
+use crate::database::receipt::Stored;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
-use crate::node::{Deadline, KeyState, NodeError, PermitKeys, Scan, permit_of};
+use crate::node::{
+    Deadline, KeyState, NodeError, PermitKeys, RERUNS, RERUNS_LOCK, Scan, permit_of,
+};
 use crate::quorum::Quorum;
 use crate::token::LockOwner;
-use crate::util::fmt::{Escaped, Table};
+use crate::util::fmt::{Escaped, Long, Table};
 
 /// Ends the search on a server whose cursor never ends.
 const LONGEST_SCAN: Duration = Duration::from_secs(600);
@@ -28,25 +31,38 @@ const AT_A_TIME: usize = 32;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The held locks, the jobs with a last run, and the keys in doubt, sorted by key.
+    /// The held locks, the jobs with a last run or a request for one, and the keys in doubt, sorted by key.
     pub locks: Vec<Inspection>,
     /// There are more keys than the limit.
     pub is_truncated: bool,
-    /// The nodes that did not answer, each with its reason. A majority has answered.
+    /// The nodes that did not answer, each with its reason. A majority has answered, unless the list is from
+    /// [`WithDatabase`](crate::WithDatabase).
     pub failed_nodes: Vec<NodeVote>,
 }
 
-/// Runs the search on the thread of the manager, until the caller is gone.
-pub(crate) async fn list(
-    quorum: &Arc<Quorum>,
-    start: &str,
-    limit: usize,
-) -> Result<Listing, LockError> {
+/// The receipts in the table, by their keys with the prefix.
+type Receipts = BTreeMap<String, Stored>;
+
+/// Returns the key for errors.
+pub(super) fn pattern(quorum: &Quorum, start: &str) -> Result<LockKey, LockError> {
     let pattern = LockKey::from(format!("{start}*"));
     if quorum.prefix.is_empty() && start.is_empty() {
         let reason = "a list needs a prefix, because other keys can look like locks; set LOCK_PREFIX, or give the start of the keys";
         return Err(LockError::invalid_key(&pattern, reason));
     }
+    Ok(pattern)
+}
+
+/// Runs the search on the thread of the manager, until the caller is gone. With receipts, it needs no majority.
+pub(crate) async fn list(
+    quorum: &Arc<Quorum>,
+    start: &str,
+    limit: usize,
+    receipts: Option<Receipts>,
+) -> Result<Listing, LockError> {
+    let pattern = pattern(quorum, start)?;
+    let needed = receipts.as_ref().map_or(quorum.majority(), |_| 0);
+    let receipts = receipts.unwrap_or_default();
     let scan = Arc::new(Scan {
         start: [&quorum.prefix, start].concat(),
         // One more key shows that the list is truncated.
@@ -56,13 +72,13 @@ pub(crate) async fn list(
     let (_caller, is_gone) = oneshot::channel::<()>();
     let work = Arc::clone(quorum);
     let work = async move {
-        match select(pin!(search(&work, &scan)), is_gone).await {
+        match select(pin!(search(&work, &scan, &receipts)), is_gone).await {
             Either::Left((listing, _)) => Some(listing),
             Either::Right(_) => None,
         }
     };
     let (reason, votes) = match quorum.runtime.run_to_end(work).await.flatten() {
-        Some(listing) if quorum.nodes().len() - listing.failed_nodes.len() >= quorum.majority() => {
+        Some(listing) if quorum.nodes().len() - listing.failed_nodes.len() >= needed => {
             return Ok(listing);
         }
         Some(listing) => (
@@ -74,7 +90,7 @@ pub(crate) async fn list(
     Err(LockError::no_quorum(&pattern, reason, votes))
 }
 
-async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
+async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listing {
     quorum.startup.over().await;
     let deadline = Deadline::within(LONGEST_SCAN);
     let scans = quorum
@@ -92,6 +108,18 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
             }
         }
         errors.push(answer.err());
+    }
+    found.retain(|key| {
+        ![RERUNS, RERUNS_LOCK]
+            .map(Some)
+            .contains(&key.strip_prefix(&*quorum.prefix))
+    });
+    let reruns = quorum.reruns(&RERUNS.into()).await.unwrap_or_default();
+    for key in reruns.keys() {
+        scan.add(&mut found, &key.prefixed(&quorum.prefix));
+    }
+    for key in receipts.keys() {
+        scan.add(&mut found, key);
     }
     let is_truncated = found.len() == scan.limit;
     let keys = found.into_iter().take(scan.limit - 1);
@@ -111,6 +139,10 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>) -> Listing {
                 }
             }
             let mut lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
+            lock.run_requested = reruns.get(key).map(|request| request.age);
+            if let Some(stored) = receipts.get(&*key.prefixed(&quorum.prefix)) {
+                lock.add(stored);
+            }
             let first_permit = || PermitKeys::of(key.prefixed(&quorum.prefix)).key(1);
             if !first_permits.is_empty() && first_permits.contains(&*first_permit()) {
                 permits::add(quorum, &mut lock, &mut errors).await;
@@ -150,6 +182,7 @@ fn has_own_row(lock: &Inspection) -> bool {
     lock.status() != LockStatus::Free
         || lock.last_run.is_some()
         || lock.doubt.is_some()
+        || lock.run_requested.is_some()
         || is_unreadable(lock)
 }
 
@@ -180,11 +213,15 @@ fn cells(key: String, status: &LockStatus, last_run: String) -> [String; 5] {
 }
 
 fn last_run(lock: &Inspection) -> String {
-    match (&lock.last_run, &lock.doubt) {
+    let last = match (&lock.last_run, &lock.doubt) {
         (_, Some(doubt)) => format!("in doubt: {doubt}"),
         (Some(run), _) => format!("{run}, by {}", name(&run.owner)),
         _ if is_unreadable(lock) => "unreadable".to_owned(),
         _ => none(),
+    };
+    match lock.run_requested {
+        Some(age) => format!("{last}; run requested {} ago", Long(age)),
+        None => last,
     }
 }
 

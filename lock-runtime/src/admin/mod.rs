@@ -1,6 +1,7 @@
 //! The tools for operators: list locks, show a holder, and take a lock from it.
 
 pub(crate) mod check;
+mod database;
 mod force_release;
 mod inspection;
 mod listing;
@@ -9,14 +10,19 @@ mod permits;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{MOST_PERMITS, NodeError};
 use crate::quorum::Quorum;
 use crate::telemetry::report;
 
+pub use database::{Cleared, WithDatabase};
 pub use force_release::{ForceRelease, NodeRelease};
-pub use inspection::{Doubt, Inspection, LockStatus, NodeInspection, Permit, StoredResult};
+pub use inspection::{
+    Doubt, Inspection, LockStatus, NodeInspection, Permit, ReceiptKind, StoredResult,
+};
 pub use listing::Listing;
 pub(crate) use listing::list;
 
@@ -38,6 +44,20 @@ pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspec
         lock.permits_error = Some(STOPPED.into());
         lock
     }))
+}
+
+/// The same for an operator, who also sees a request for a run.
+pub(crate) async fn inspect_all(
+    quorum: &Arc<Quorum>,
+    key: LockKey,
+) -> Result<Inspection, LockError> {
+    check_key(quorum, &key)?;
+    let (work, job) = (Arc::clone(quorum), key.clone());
+    let request = async move { work.reruns(&job).await.ok()?.remove(&job) };
+    let (lock, request) = join(inspect(quorum, key), quorum.runtime.run_to_end(request)).await;
+    let mut lock = lock?;
+    lock.run_requested = request.flatten().map(|request| request.age);
+    Ok(lock)
 }
 
 /// See [`LockManager::force_release_permit`](crate::LockManager::force_release_permit).

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::report::log_acquisition;
+use super::report::{Wait, log_acquisition};
 use super::shared_keys;
 use crate::error::LockError;
 use crate::jobs;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::LockOptions;
+use crate::options::{LockOptions, Storage};
 use crate::quorum::{NotAcquired, Origin, Schedule};
-use crate::telemetry::{self, Acquisition, WaitingCall};
+use crate::telemetry::{self, Acquisition};
 
 impl LockRequest {
     /// Acquires the lock. Dropping the [`Lease`] releases it.
@@ -36,14 +36,6 @@ impl LockRequest {
     }
 }
 
-/// The time of a call before its body.
-#[derive(Default)]
-pub(super) struct Wait {
-    /// How often the nodes were asked.
-    pub(super) attempts: u32,
-    pub(super) counted: Option<WaitingCall>,
-}
-
 pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Lease, NotAcquired> {
     // What a `match` reads stays in the future until its end, so no `.await` is inside of one.
     let lease = 'call: {
@@ -57,8 +49,11 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
         let metrics = manager.meters.of(request.options.name);
         wait.counted = Some(metrics.call());
         let attempts = &mut wait.attempts;
-        if request.options.has_transaction {
+        if request.options.storage != Storage::Nodes {
             metrics.has_transaction();
+        }
+        if request.options.redis_is_optional {
+            metrics.redis_is_optional();
         }
         if request.options.remember.is_some() {
             metrics.remembers();
@@ -107,7 +102,7 @@ fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, Lo
     }
     // A permit protects no data, so it may end before the commit.
     if options.permits.is_none()
-        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction)
+        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction())
     {
         let reason = format!(
             "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",

@@ -35,12 +35,12 @@ use crate::node::Content;
 use crate::telemetry::CallSpan;
 
 use body::{Guarded, Run};
-use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Stores};
+use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Stores, Success};
 
 pub use body::{assert_held, running_lease};
 pub use by_hand::Finish;
 #[cfg(feature = "remember")]
-pub use by_hand::remember::{Remember, Remembered, Stop};
+pub use by_hand::remember::{DatabaseRequest, Remember, Remembered, Stop};
 pub use by_hand::transaction::TransactionRequest;
 pub use failure::{ErrorText, Returned};
 
@@ -111,9 +111,9 @@ impl Guard {
         outcome: O,
         replay: &R,
     ) -> Result<Begun<O::Open, R::Value>, LockError> {
-        self.request.options.has_transaction = O::HAS_TRANSACTION;
+        self.request.options.storage = O::STORAGE;
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
-        let mut wait = acquire::Wait::default();
+        let mut wait = report::Wait::default();
         let not_run = 'not_run: {
             {
                 let acquiring = pin!(acquire::lease(&self.request, &mut wait));
@@ -214,7 +214,7 @@ impl Guard {
         })
     }
 
-    /// Steps 4 and 5. Returns the result of another run, if the nodes have chosen that one.
+    /// Steps 4 and 5. Returns the result of another run, if that one is stored.
     async fn end<S: Store>(
         mut self,
         store: S,
@@ -226,24 +226,29 @@ impl Guard {
             Ended::Succeeded(json) => store.store(lease, json).await,
             Ended::Failed => {
                 store.undo(lease).await;
-                Ok(None)
+                Ok(Success::ForNodes(None))
             }
             Ended::Stopped => {
                 drop(store);
-                Ok(None)
+                Ok(Success::ForNodes(None))
             }
         };
         if has_returned {
-            self.report_end(stored.as_ref().map(|_| is_success));
+            self.report_end(is_success, stored.as_ref());
         }
-        // Without a transaction, the mark stays until the nodes have confirmed the result.
-        let ends_doubt = S::COMMITS && is_success && stored.is_ok() && lease.has_asked_for_mark();
-        let chosen = stored.map(|result| self.record(is_success, result));
+        // Without a commit, the mark stays until the nodes have confirmed the result.
+        let ends_doubt = matches!(stored, Ok(Success::Committed)) && lease.has_asked_for_mark();
+        let (chosen, first) = match stored {
+            Ok(Success::ForNodes(result)) => (self.record(is_success, result), Ok(None)),
+            Ok(Success::Superseded(first)) => (self.record(true, None), Ok(Some(first.into()))),
+            Ok(Success::Committed | Success::Unconfirmed) => (self.record(true, None), Ok(None)),
+            Err(error) => (None, Err(error)),
+        };
         self.release(ends_doubt).await;
-        Ok(match chosen? {
-            Some(chosen) => chosen.await.ok(),
-            None => None,
-        })
+        match chosen {
+            Some(chosen) => Ok(chosen.await.ok()),
+            None => first,
+        }
     }
 
     /// Tells the lease what its release has to leave on the nodes.

@@ -1,15 +1,24 @@
 //! Reports how a call begins and ends: in its span, in the metrics, and in the log.
 
 use super::Guard;
-use super::acquire::Wait;
-use super::outcome::NotRun;
+use super::outcome::{NotRun, Success};
 use crate::error::{LockError, Redacted, without_keys};
 use crate::lease::{Lease, LeaseInner};
+use crate::options::Storage;
 use crate::quorum::NotAcquired;
 use crate::quorum::expiry::End;
 use crate::telemetry::{
     Acquisition, CALL_LINES, Cancellation, OUTAGE_LINES, ResultOutcome, TransactionOutcome,
+    WaitingCall,
 };
+
+/// The time of a call before its body.
+#[derive(Default)]
+pub(super) struct Wait {
+    /// How often the nodes were asked.
+    pub(super) attempts: u32,
+    pub(super) counted: Option<WaitingCall>,
+}
 
 impl Guard {
     /// The wait is over. `not_run`: why the body does not run.
@@ -48,6 +57,7 @@ impl Guard {
             Some(LockError::Conflict { .. }) => ResultOutcome::Conflict,
             Some(LockError::Unreadable { .. }) => ResultOutcome::Unreadable,
             Some(LockError::NodesFull { .. }) => ResultOutcome::Full,
+            Some(LockError::InDoubt { .. }) => ResultOutcome::InDoubt,
             Some(_) => return,
         };
         if let Ok(manager) = self.request.find_manager() {
@@ -87,16 +97,15 @@ impl Guard {
         error
     }
 
-    /// The body has returned, and its success is stored or on its way. `Ok` says whether it has succeeded.
-    pub(super) fn report_end(&self, ended: Result<bool, &LockError>) {
-        match ended {
+    /// The body has returned, and its success is stored or on its way.
+    pub(super) fn report_end(&self, is_success: bool, stored: Result<&Success, &LockError>) {
+        match stored {
             Err(error) => self.report_error(error),
-            Ok(false) => self.count(TransactionOutcome::Failed),
-            Ok(true) if self.request.options.has_transaction => {
-                self.count(TransactionOutcome::Committed);
-                self.held().inner().metrics.result(ResultOutcome::Fresh);
-            }
-            Ok(true) => {}
+            Ok(_) if !is_success => self.count(TransactionOutcome::Failed),
+            Ok(Success::ForNodes(_)) => {}
+            Ok(Success::Committed) => self.count(TransactionOutcome::Committed),
+            Ok(Success::Superseded(_)) => self.count(TransactionOutcome::Replayed),
+            Ok(Success::Unconfirmed) => self.count(TransactionOutcome::Unknown),
         }
         self.span.end("done");
     }
@@ -114,7 +123,7 @@ impl Guard {
     }
 
     fn count(&self, outcome: TransactionOutcome) {
-        if self.request.options.has_transaction {
+        if self.request.options.storage != Storage::Nodes {
             self.held().inner().metrics.transaction(outcome);
         }
     }
@@ -147,6 +156,9 @@ pub(super) fn log_acquisition(
     attempts: u32,
 ) {
     let error = match lease {
+        Ok(lease) if lease.inner().options.redis_is_optional && !lease.inner().was_granted() => {
+            return;
+        }
         Ok(lease) => {
             tracing::debug!(name, key = lease.key(), attempts, "lock acquired");
             if let Some(left_out) = OUTAGE_LINES.succeeded(name) {

@@ -1,12 +1,12 @@
 //! Ends the transaction of a body: checks the claim, writes the receipt, and commits.
 
-use super::failure::{FIX_SETTINGS, Step, explain, refused};
-use super::limits::{answered, limited};
+use super::failure::{Cause, FIX_SETTINGS, Step, explain, refused};
+use super::limits::{Limits, answered};
 use super::rows::{NotOurs, Rows};
-use super::{Session, receipt};
+use super::{DatabaseError, Session, receipt};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
-use crate::telemetry::Loss;
+use crate::telemetry::{CALL_LINES, Loss};
 
 /// `json` is the result of a function with `remember`, or why it has none.
 pub(crate) async fn commit(
@@ -16,14 +16,18 @@ pub(crate) async fn commit(
     json: Option<Result<Vec<u8>, String>>,
 ) -> Result<(), LockError> {
     let key = || lease.options.first_key();
+    let limits = Limits::of(&lease.quorum, &lease.options);
     let committed = async {
         let unstorable = |reason| refused(key(), format!("its result cannot be stored: {reason}"));
         let json = json.transpose().map_err(unstorable)?;
         let (receipt, life) = receipt::write(&lease.options, rows.owner(), json);
-        let ended = limited(lease, rows.end(session, &receipt, life.as_millis())).await;
-        let ended = answered(ended, session).map_err(|error| explain(key(), Step::End, &error))?;
+        let ended = limits
+            .limited(rows.end(session, &receipt, life.as_millis()))
+            .await;
+        let ended = answered(ended, session)
+            .map_err(|error| explain(key(), Step::End, &with_pause(lease, error)))?;
         ended.map_err(|cause| not_ours(lease, cause))?;
-        let committed = limited(lease, session.commit()).await;
+        let committed = limits.limited(session.commit()).await;
         answered(committed, session).map_err(|error| explain(key(), Step::Commit, &error))
     };
     let committed = committed.await;
@@ -35,8 +39,32 @@ pub(crate) async fn commit(
 }
 
 pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
-    let rolled_back = limited(lease, session.rollback()).await;
-    drop(answered(rolled_back, session));
+    let limits = Limits::of(&lease.quorum, &lease.options);
+    let rolled_back = limits.limited(session.rollback()).await;
+    let name = lease.options.name;
+    // The body has returned the error of its driver, which does not name our limit.
+    if let Err(error) = answered(rolled_back, session)
+        && may_have_paused(lease, &error)
+        && let Some(left_out) = CALL_LINES.may_log(name, "paused")
+    {
+        let error = with_pause(lease, error);
+        tracing::warn!(name, %error, left_out, "transaction ended by the database");
+    }
+}
+
+fn may_have_paused(lease: &LeaseInner, error: &DatabaseError) -> bool {
+    let options = &lease.options;
+    options.redis_is_optional && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
+}
+
+fn with_pause(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
+    if may_have_paused(lease, &error) {
+        error.message = format!(
+            "{error} (with `redis = optional`, the function must not pause for longer than its ttl of {:?} between two statements)",
+            lease.options.ttl
+        );
+    }
+    error
 }
 
 fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {

@@ -8,25 +8,44 @@ use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
 use super::{DatabaseError, Session};
-use crate::lease::LeaseInner;
 use crate::options::LockOptions;
 use crate::quorum::Quorum;
 use crate::util::time::random;
 
 const SHORTEST_LIMIT: Duration = Duration::from_secs(10);
 
-/// The time for the last statement, for the commit, and for a rollback.
-pub(super) fn step_limit(options: &LockOptions) -> Duration {
-    options.ttl.max(SHORTEST_LIMIT)
+/// The times of one call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits<'a> {
+    pub(crate) quorum: &'a Quorum,
+    pub(crate) ttl: Duration,
+    /// For a connection, and for locked rows.
+    pub(crate) patience: Duration,
+    /// The rows are the lock, so after this time a call that finds them locked is busy.
+    pub(crate) busy_after: Option<Duration>,
 }
 
-/// Runs one such step. The error is its limit.
-pub(super) async fn limited<T>(
-    lease: &LeaseInner,
-    step: impl Future<Output = T>,
-) -> Result<T, Duration> {
-    let limit = step_limit(&lease.options);
-    within(&lease.quorum, limit, step).await.ok_or(limit)
+impl<'a> Limits<'a> {
+    pub(crate) fn of(quorum: &'a Quorum, options: &LockOptions) -> Self {
+        let wait = options.wait.unwrap_or(Duration::MAX);
+        Self {
+            quorum,
+            ttl: options.ttl,
+            patience: options.patience(),
+            busy_after: options.redis_is_optional.then_some(wait),
+        }
+    }
+
+    /// The time for the last statement, for the commit, and for a rollback.
+    pub(super) fn step(self) -> Duration {
+        self.ttl.max(SHORTEST_LIMIT)
+    }
+
+    /// Runs one such step. The error is its limit.
+    pub(super) async fn limited<T>(self, step: impl Future<Output = T>) -> Result<T, Duration> {
+        let limit = self.step();
+        within(self.quorum, limit, step).await.ok_or(limit)
+    }
 }
 
 /// The answer to a step. A connection without an answer must not return to its pool.

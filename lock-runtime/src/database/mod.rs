@@ -3,13 +3,17 @@
 pub(crate) mod claim;
 pub(crate) mod commit;
 pub(crate) mod failure;
-mod limits;
+pub(crate) mod limits;
 pub(crate) mod receipt;
+#[cfg(feature = "remember")]
+pub(crate) mod results;
+pub(crate) mod row;
 pub(crate) mod rows;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
 pub(crate) mod sqlx;
 mod statements;
 pub(crate) mod table;
+mod tries;
 
 use std::fmt;
 use std::sync::Arc;
@@ -104,6 +108,41 @@ impl<D: Database + Send> Database for Arc<D> {
 
     fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send {
         D::connect(self)
+    }
+}
+
+/// A [`Database`] that a call can keep while its function runs. `database` without `transaction` needs that.
+///
+/// The pools of sqlx have this trait, and so has each `Database` in an [`Arc`].
+#[diagnostic::on_unimplemented(
+    message = "without `transaction`, `{Self}` cannot be the `database` of a lock",
+    label = "the call keeps this pool while its function runs",
+    note = "for a pool of sqlx, enable the feature `sqlx-08` or `sqlx-09` of `lock-runtime`, whichever is your version",
+    note = "for another driver, implement `lock_runtime::transaction::Database`, and put the pool into an `Arc`"
+)]
+pub trait SharedDatabase {
+    /// A handle of the same pool that borrows nothing.
+    type Shared: Database + Send + 'static;
+
+    /// Creates that handle.
+    fn share(&self) -> Self::Shared;
+}
+
+#[diagnostic::do_not_recommend]
+impl<D: SharedDatabase> SharedDatabase for &D {
+    type Shared = D::Shared;
+
+    fn share(&self) -> D::Shared {
+        D::share(self)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<D: Database + Send + 'static> SharedDatabase for Arc<D> {
+    type Shared = Self;
+
+    fn share(&self) -> Self {
+        Arc::clone(self)
     }
 }
 

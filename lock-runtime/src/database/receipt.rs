@@ -1,5 +1,13 @@
-//! What a commit leaves in the row of its key: `1 run <tick> <life in milliseconds> <owner>` for a job, or
-//! `1 result <request> <JSON>` for `remember`. The first word is the version of the format.
+//! What the row of a key says about its work. The first word of each text is the version of its format.
+//!
+//! | text | is left by |
+//! |---|---|
+//! | `1 run <tick> <life in milliseconds> <owner>` | a job |
+//! | `1 result <request> <JSON>` | a function with `remember` |
+//! | `1 novalue <request> <reason>` | the same, if it has no transaction and its value cannot be stored |
+//! | `1 mark <request> <life in milliseconds> <owner>` | a point of no return. A pinned mark has the owner `-`. |
+//!
+//! `<request>` is a hash, or `-`.
 
 use std::time::Duration;
 
@@ -12,6 +20,39 @@ use crate::token::LockOwner;
 pub(crate) enum Done {
     Run(LastRun),
     Result(Content),
+}
+
+pub(crate) enum Receipt {
+    Done(Done),
+    Mark(Mark),
+}
+
+#[derive(Clone)]
+pub(crate) struct Mark {
+    pub(super) request_hash: Option<Box<[u8]>>,
+    pub(crate) age: Duration,
+    pub(crate) left: Duration,
+    /// `None`: it is pinned, so nothing takes it back.
+    pub(super) owner: Option<LockOwner>,
+}
+
+impl Mark {
+    #[cfg(feature = "remember")]
+    pub(super) fn text(&self) -> Vec<u8> {
+        let life = self.age.saturating_add(self.left).as_millis().to_string();
+        let hash = self.request_hash.as_deref().unwrap_or(b"-");
+        let owner = self.owner.as_ref().map_or(&b"-"[..], |owner| &owner.0);
+        [b"1 mark", hash, life.as_bytes(), owner].join(&b' ')
+    }
+
+    /// The error of a call that finds it.
+    pub(super) fn refusal(&self, options: &LockOptions) -> LockError {
+        let (key, age) = (options.first_key(), self.age);
+        match options.request_hash().zip(self.request_hash.as_deref()) {
+            Some((own, marked)) if own != marked => LockError::Conflict { key },
+            _ => LockError::InDoubt { key, age },
+        }
+    }
 }
 
 /// The tick of a job that commits once for each one, and the life of its receipt.
@@ -37,51 +78,102 @@ pub(super) fn write(
         let head = format!("1 run {tick} {} ", life.as_millis());
         return ([head.as_bytes(), owner].concat(), life);
     }
-    let hash = options.request_hash().unwrap_or(b"-");
-    let result = json.map(|json| [b"1 result", hash, &json].join(&b' '));
+    let result = json.map(|json| result(options, &Ok(json)));
     (result.unwrap_or_default(), options.result_life())
 }
 
-/// Reads the answer to the claim of the call's own key.
-pub(super) fn read(options: &LockOptions, answer: &[u8]) -> Result<Option<Done>, LockError> {
-    let tick = tick(options).map(|(tick, _)| tick);
-    if answer == b"-" || !is_written(options) {
-        return Ok(None);
-    }
-    match (parse(answer), tick) {
-        (Some(Done::Run(run)), Some(tick)) => Ok((run.tick >= tick).then_some(Done::Run(run))),
-        (Some(result @ Done::Result(_)), None) => Ok(Some(result)),
-        _ => Err(LockError::Unreadable {
-            key: options.first_key(),
-            reason: "its receipt in `lock_claims_v1` is from another kind of function, or from a later version; use another key, or delete that row".into(),
-        }),
+/// The receipt for a value, or for the reason why there is none.
+pub(super) fn result(options: &LockOptions, json: &Result<Vec<u8>, String>) -> Vec<u8> {
+    let hash = options.request_hash().unwrap_or(b"-");
+    match json {
+        Ok(json) => [b"1 result", hash, json].join(&b' '),
+        Err(reason) => [b"1 novalue", hash, reason.as_bytes()].join(&b' '),
     }
 }
 
-fn parse(answer: &[u8]) -> Option<Done> {
-    fn word(text: &[u8]) -> Option<(&[u8], &[u8])> {
-        let (word, rest) = text.split_at(text.iter().position(|byte| *byte == b' ')?);
-        Some((word, rest.get(1..)?))
+/// A receipt whose time is not over.
+#[derive(Clone, Debug)]
+pub(crate) struct Stored {
+    pub(crate) left: Duration,
+    pub(crate) text: Vec<u8>,
+}
+
+impl Stored {
+    /// Reads the remaining milliseconds, a space and the text. `None`: the answer is `-`, or its time is over.
+    pub(super) fn of(answer: &[u8]) -> Option<Self> {
+        let (left, text) = number(answer).filter(|(left, _)| *left > 0)?;
+        Some(Self {
+            left: Duration::from_millis(left),
+            text: text.to_vec(),
+        })
     }
-    fn number(text: &[u8]) -> Option<(u64, &[u8])> {
-        let (digits, rest) = word(text)?;
-        Some((str::from_utf8(digits).ok()?.parse().ok()?, rest))
+
+    /// Whether the work of a call with a transaction is done.
+    pub(super) fn proves(&self, options: &LockOptions) -> Result<Option<Done>, LockError> {
+        match (self.read(), tick(options).map(|(tick, _)| tick)) {
+            (Some(Receipt::Done(Done::Run(run))), Some(tick)) => {
+                Ok((run.tick >= tick).then_some(Done::Run(run)))
+            }
+            (Some(Receipt::Done(result @ Done::Result(_))), None) => Ok(Some(result)),
+            (Some(Receipt::Mark(mark)), None) => Err(mark.refusal(options)),
+            _ => Err(unreadable(options)),
+        }
     }
-    let (left, receipt) = number(answer)?;
-    if let Some(result) = receipt.strip_prefix(b"1 result ") {
-        let (request, json) = word(result)?;
-        return Some(Done::Result(Content {
-            kind: Kind::Value,
-            request_hash: (request != b"-").then(|| request.into()),
-            payload: json.into(),
-        }));
+
+    pub(crate) fn read(&self) -> Option<Receipt> {
+        let given = |word: &[u8]| (word != b"-").then(|| Box::<[u8]>::from(word));
+        let age = |life| Duration::from_millis(life).saturating_sub(self.left);
+        let (kind, rest) = word(self.text.strip_prefix(b"1 ")?)?;
+        let result = |kind| {
+            let (request, payload) = word(rest)?;
+            Some(Receipt::Done(Done::Result(Content {
+                kind,
+                request_hash: given(request),
+                payload: payload.into(),
+            })))
+        };
+        match kind {
+            b"result" => result(Kind::Value),
+            b"novalue" => result(Kind::NoValue),
+            b"mark" => {
+                let (request, rest) = word(rest)?;
+                let (life, owner) = number(rest)?;
+                Some(Receipt::Mark(Mark {
+                    request_hash: given(request),
+                    age: age(life),
+                    left: self.left,
+                    owner: given(owner).map(LockOwner),
+                }))
+            }
+            b"run" => {
+                let (tick, rest) = number(rest)?;
+                let (life, owner) = number(rest)?;
+                Some(Receipt::Done(Done::Run(LastRun {
+                    age: age(life),
+                    owner: LockOwner(owner.into()),
+                    tick,
+                    due_in: None,
+                    next_due: None,
+                })))
+            }
+            _ => None,
+        }
     }
-    let (tick, rest) = number(receipt.strip_prefix(b"1 run ")?)?;
-    let (life, owner) = number(rest)?;
-    Some(Done::Run(LastRun {
-        age: Duration::from_millis(life.saturating_sub(left)),
-        owner: LockOwner(owner.into()),
-        tick,
-        due_in: None,
-    }))
+}
+
+pub(super) fn unreadable(options: &LockOptions) -> LockError {
+    LockError::Unreadable {
+        key: options.first_key(),
+        reason: "its receipt in `lock_claims_v1` is from another kind of function, or from a later version; use another key, or clear it with `lockctl --database`".into(),
+    }
+}
+
+fn word(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (word, rest) = text.split_at(text.iter().position(|byte| *byte == b' ')?);
+    Some((word, rest.get(1..)?))
+}
+
+pub(super) fn number(text: &[u8]) -> Option<(u64, &[u8])> {
+    let (digits, rest) = word(text)?;
+    Some((str::from_utf8(digits).ok()?.parse().ok()?, rest))
 }

@@ -2,14 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{DatabaseError, Dialect, Session};
 use crate::lease::LeaseInner;
+use crate::telemetry::CALL_LINES;
 use crate::token::LockOwner;
+use crate::util::hex::to_hex;
 use crate::util::time::random;
 
 /// One in so many claims deletes expired rows. A sweep deletes four times as many as these claims can add.
 const SWEEP_EVERY: usize = 64;
+
+/// The longest timeout that PostgreSQL accepts.
+const MOST_MILLIS: u128 = (1 << 31) - 1;
 
 #[derive(Debug)]
 pub(crate) struct Rows {
@@ -52,15 +58,27 @@ impl Rows {
         &self.owner.0
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.keys.len()
+    }
+
     /// Becomes the owner of all rows. Returns `-`, or the remaining milliseconds of the receipt, a space and the receipt.
+    ///
+    /// `longest_pause`: the body continues this transaction in PostgreSQL, which ends it after such a pause.
     pub(super) async fn claim(
         &mut self,
         session: &mut impl Session,
+        longest_pause: Option<Duration>,
     ) -> Result<Vec<u8>, DatabaseError> {
         let (dialect, mut answer) = (session.dialect(), Vec::new());
-        let claim = dialect.statements(self.keys.len()).claim;
+        let statements = dialect.statements(self.keys.len());
+        let millis = longest_pause.map(|pause| pause.as_millis().min(MOST_MILLIS).to_string());
+        let claim = millis
+            .as_ref()
+            .map_or(statements.claim, |_| statements.hold);
         for keys in self.batches(dialect) {
-            let parameters = [&keys, self.owner(), self.own.as_bytes()];
+            let mut parameters = vec![&*keys, self.owner(), self.own.as_bytes()];
+            parameters.extend(millis.as_deref().map(str::as_bytes));
             answer.extend(session.query(claim, &parameters).await?.unwrap_or_default());
         }
         let mut words = answer.splitn(2, |byte| *byte == b' ').map(<[u8]>::to_vec);
@@ -100,31 +118,31 @@ impl Rows {
         if dialect == Dialect::Sqlite {
             return keys.map(<[u8]>::to_vec).collect();
         }
-        let digits = |byte: &u8| [byte >> 4, byte & 15].map(|half| HEX[usize::from(half)]);
-        let hex = keys.map(|key| key.iter().flat_map(digits).collect::<Vec<_>>());
-        vec![hex.collect::<Vec<_>>().join(&b',')]
-    }
-
-    /// Sometimes deletes expired rows. The inner error leaves the connection in no transaction.
-    pub(super) async fn sweep(
-        &self,
-        session: &mut impl Session,
-    ) -> Result<Result<(), DatabaseError>, DatabaseError> {
-        let chance = random().map_or(0, |random| random as usize % SWEEP_EVERY);
-        let statements = session.dialect().statements(self.keys.len());
-        for _ in 0..(self.keys.len() + chance) / SWEEP_EVERY {
-            session.begin(statements.begin_sweep).await?;
-            let deleted = match session.query(statements.sweep, &[]).await {
-                Ok(deleted) => deleted,
-                Err(error) => return session.rollback().await.map(|()| Err(error)),
-            };
-            session.commit().await?;
-            if deleted.is_none() {
-                break;
-            }
-        }
-        Ok(Ok(()))
+        vec![keys.map(to_hex).collect::<Vec<_>>().join(",").into_bytes()]
     }
 }
 
-const HEX: &[u8; 16] = b"0123456789abcdef";
+/// Sometimes deletes expired rows, before a call that may add so many rows. If that fails, the call continues.
+pub(super) async fn sweep(
+    session: &mut impl Session,
+    name: &'static str,
+    rows: usize,
+) -> Result<(), DatabaseError> {
+    let chance = random().map_or(0, |random| random as usize % SWEEP_EVERY);
+    let statements = session.dialect().statements(rows);
+    for _ in 0..(rows + chance) / SWEEP_EVERY {
+        session.begin(statements.begin_sweep).await?;
+        match session.query(statements.sweep, &[]).await {
+            Ok(Some(_)) => session.commit().await?,
+            Ok(None) => return session.commit().await,
+            Err(error) => {
+                session.rollback().await?;
+                if let Some(left_out) = CALL_LINES.may_log(name, "not swept") {
+                    tracing::warn!(name, %error, left_out, "expired rows of lock_claims_v1 not deleted");
+                }
+                break;
+            }
+        }
+    }
+    Ok(())
+}

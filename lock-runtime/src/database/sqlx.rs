@@ -46,7 +46,7 @@ macro_rules! implement {
 
         use super::{CLEAN_UP, Progress, Unprepared};
         use crate::database::limits::in_two_waits;
-        use crate::database::{Database, DatabaseError, Dialect, Session};
+        use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
         /// A driver whose statements can take and return bytes.
         pub trait Bytes: Driver {
@@ -165,6 +165,36 @@ macro_rules! implement {
                 let mut session = Database::connect(self.0).await?;
                 session.is_prepared = false;
                 Ok(session)
+            }
+        }
+
+        #[diagnostic::do_not_recommend]
+        impl<DB: Bytes> SharedDatabase for Pool<DB> {
+            type Shared = Self;
+
+            fn share(&self) -> Self {
+                self.clone()
+            }
+        }
+
+        #[derive(Debug)]
+        pub struct UnpreparedPool<DB: Bytes>(Pool<DB>);
+
+        #[diagnostic::do_not_recommend]
+        impl<DB: Bytes> Database for UnpreparedPool<DB> {
+            type Session = Pooled<DB>;
+
+            async fn connect(&self) -> Result<Pooled<DB>, DatabaseError> {
+                Database::connect(&Unprepared(&self.0)).await
+            }
+        }
+
+        #[diagnostic::do_not_recommend]
+        impl<DB: Bytes> SharedDatabase for Unprepared<'_, Pool<DB>> {
+            type Shared = UnpreparedPool<DB>;
+
+            fn share(&self) -> UnpreparedPool<DB> {
+                UnpreparedPool(self.0.clone())
             }
         }
 

@@ -13,6 +13,9 @@ pub(super) struct Statements {
     ///
     /// A row stays for a week. That time is rounded up to an hour, so its index rarely changes.
     pub(super) claim: &'static str,
+    /// The same after [`Dialect::begin_holding`]. It also takes the milliseconds for which the transaction may pause. When it has all
+    /// rows, it restores the user's `lock_timeout`.
+    pub(super) hold: &'static str,
     /// Takes the keys, the key of the receipt, the receipt or nothing, its milliseconds, and the owner. Returns the number of rows
     /// that still had this owner, and the id of the table. The word `open` follows if [`Dialect::begin`] has begun this transaction.
     ///
@@ -45,19 +48,31 @@ macro_rules! sqlite_now {
     };
 }
 
+macro_rules! postgres_claim {
+    ($keys:literal) => {
+        concat!(
+            "WITH claimed AS (INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) SELECT decode(hex, 'hex'), $2::bytea, (",
+            postgres_now!(),
+            " / 3600000 + 169) * 3600000",
+            $keys,
+            "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
+            "RETURNING key, receipt, receipt_ends_ms - ",
+            postgres_now!(),
+            " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
+            "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
+        )
+    };
+}
+
 macro_rules! postgres {
     ($keys:literal) => {
         Statements {
-            claim: concat!(
-                "WITH claimed AS (INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) SELECT decode(hex, 'hex'), $2::bytea, (",
-                postgres_now!(),
-                " / 3600000 + 169) * 3600000",
-                $keys,
-                "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
-                "RETURNING key, receipt, receipt_ends_ms - ",
-                postgres_now!(),
-                " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
-                "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
+            claim: postgres_claim!($keys),
+            hold: concat!(
+                postgres_claim!($keys),
+                " AND (SELECT count(*) || set_config('lock_timeout', current_setting('lock_runtime.lock_timeout'), true) ",
+                "|| set_config('idle_in_transaction_session_timeout', encode($4, 'escape'), true) ",
+                "|| set_config('tcp_user_timeout', encode($4, 'escape'), true) FROM claimed) IS NOT NULL",
             ),
             end: concat!(
                 "WITH ended AS (INSERT INTO lock_claims_v1 AS claim (key, owner) SELECT decode(hex, 'hex'), 'missing'",
@@ -98,17 +113,8 @@ const POSTGRES_ONE_KEY: Statements =
 
 /// The claim is a part of the transaction of the body. So a rollback restores the earlier owner, and `end` returns no row.
 const SQLITE: Statements = Statements {
-    claim: concat!(
-        "INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) VALUES ($1, $2, (",
-        sqlite_now!(),
-        " / 3600000 + 169) * 3600000) ",
-        "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = MAX(claim.expires_ms, excluded.expires_ms) ",
-        "RETURNING CAST(CASE WHEN key <> $3 THEN '' WHEN receipt_ends_ms > ",
-        sqlite_now!(),
-        " THEN 'main ' || (receipt_ends_ms - ",
-        sqlite_now!(),
-        ") || ' ' || receipt ELSE 'main -' END AS BLOB)",
-    ),
+    claim: SQLITE_CLAIM,
+    hold: SQLITE_CLAIM,
     end: concat!(
         "UPDATE lock_claims_v1 SET owner = CAST('ended' AS BLOB), ",
         "receipt = CASE WHEN $1 = $2 AND length($3) > 0 THEN $3 ELSE receipt END, ",
@@ -128,7 +134,112 @@ const SQLITE: Statements = Statements {
     ),
 };
 
+const SQLITE_CLAIM: &str = concat!(
+    "INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) VALUES ($1, $2, (",
+    sqlite_now!(),
+    " / 3600000 + 169) * 3600000) ",
+    "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = MAX(claim.expires_ms, excluded.expires_ms) ",
+    "RETURNING CAST(CASE WHEN key <> $3 THEN '' WHEN receipt_ends_ms > ",
+    sqlite_now!(),
+    " THEN 'main ' || (receipt_ends_ms - ",
+    sqlite_now!(),
+    ") || ' ' || receipt ELSE 'main -' END AS BLOB)",
+);
+
 const SQLITE_BEGIN: &str = "BEGIN IMMEDIATE";
+
+/// The statements that read or change a receipt, and leave the owner alone. An *answer* is the remaining milliseconds of a receipt, a
+/// space and the receipt.
+pub(super) struct Receipts {
+    /// Takes a key, and locks its row. Returns the time, a space, and the answer or `-`.
+    ///
+    /// It is an upsert, so it also waits for a new row whose commit is on its way.
+    pub(super) lock: &'static str,
+    /// Takes the receipt, its end, and the key.
+    pub(super) write: &'static str,
+    /// Takes a key. Returns its answer, if it has a receipt that counts.
+    pub(super) read: &'static str,
+    /// Takes the first key, and the end of the keys. Returns up to 1,000 marks and runs, with commas between them. Each has its key and
+    /// its answer in hexadecimal digits, with a space between them.
+    pub(super) list: &'static str,
+}
+
+macro_rules! postgres_answer {
+    () => {
+        concat!(
+            "convert_to(receipt_ends_ms - ",
+            postgres_now!(),
+            " || ' ', 'UTF8') || receipt"
+        )
+    };
+}
+
+const POSTGRES_RECEIPTS: Receipts = Receipts {
+    lock: concat!(
+        "INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) VALUES ($1, 'none', (",
+        postgres_now!(),
+        " / 3600000 + 169) * 3600000) ON CONFLICT (key) DO UPDATE SET expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
+        "RETURNING convert_to(",
+        postgres_now!(),
+        " || ' ', 'UTF8') || coalesce(",
+        postgres_answer!(),
+        ", '-')",
+    ),
+    write: concat!(
+        "UPDATE lock_claims_v1 SET receipt = $1, receipt_ends_ms = encode($2, 'escape')::bigint, ",
+        "expires_ms = GREATEST(expires_ms, encode($2, 'escape')::bigint) WHERE key = $3 RETURNING '-'::bytea",
+    ),
+    read: concat!(
+        "SELECT ",
+        postgres_answer!(),
+        " FROM lock_claims_v1 WHERE key = $1 AND receipt IS NOT NULL",
+    ),
+    list: concat!(
+        "SELECT convert_to(coalesce(string_agg(entry, ','), ''), 'UTF8') FROM (SELECT encode(key, 'hex') || ' ' || encode(",
+        postgres_answer!(),
+        ", 'hex') AS entry FROM lock_claims_v1 WHERE key >= $1 AND key < $2 AND receipt_ends_ms > ",
+        postgres_now!(),
+        " AND substr(receipt, 1, 6) IN ('1 mark', '1 run ') ORDER BY key LIMIT 1000) AS page",
+    ),
+};
+
+macro_rules! sqlite_answer {
+    () => {
+        concat!("(receipt_ends_ms - ", sqlite_now!(), ") || ' ' || receipt")
+    };
+}
+
+const SQLITE_RECEIPTS: Receipts = Receipts {
+    lock: concat!(
+        "INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms) VALUES ($1, CAST('none' AS BLOB), (",
+        sqlite_now!(),
+        " / 3600000 + 169) * 3600000) ON CONFLICT (key) DO UPDATE SET expires_ms = MAX(claim.expires_ms, excluded.expires_ms) ",
+        "RETURNING CAST(",
+        sqlite_now!(),
+        " || ' ' || coalesce(",
+        sqlite_answer!(),
+        ", '-') AS BLOB)",
+    ),
+    write: concat!(
+        "UPDATE lock_claims_v1 SET receipt = $1, receipt_ends_ms = CAST($2 AS INTEGER), ",
+        "expires_ms = MAX(expires_ms, CAST($2 AS INTEGER)) WHERE key = $3 RETURNING CAST('-' AS BLOB)",
+    ),
+    read: concat!(
+        "SELECT CAST(",
+        sqlite_answer!(),
+        " AS BLOB) FROM lock_claims_v1 WHERE key = $1 AND receipt IS NOT NULL",
+    ),
+    list: concat!(
+        "SELECT CAST(coalesce(group_concat(entry, ','), '') AS BLOB) FROM (SELECT hex(key) || ' ' || hex(",
+        sqlite_answer!(),
+        ") AS entry FROM lock_claims_v1 WHERE key >= $1 AND key < $2 AND receipt_ends_ms > ",
+        sqlite_now!(),
+        " AND CAST(substr(receipt, 1, 6) AS TEXT) IN ('1 mark', '1 run ') ORDER BY key LIMIT 1000)",
+    ),
+};
+
+/// Needs the permission to delete, and deletes nothing.
+pub(super) const DELETE_NOTHING: &str = "DELETE FROM lock_claims_v1 WHERE 1 = 0";
 
 /// Returns a row if the user has its permissions, and row-level security applies to it. Both faults have the same SQLSTATE.
 pub(super) const LACKS_POLICY: &str = concat!(
@@ -142,6 +253,33 @@ impl Dialect {
             Self::Postgres if keys == 1 => &POSTGRES_ONE_KEY,
             Self::Postgres => &POSTGRES,
             Self::Sqlite => &SQLITE,
+        }
+    }
+
+    pub(super) fn receipts(self) -> &'static Receipts {
+        match self {
+            Self::Postgres => &POSTGRES_RECEIPTS,
+            Self::Sqlite => &SQLITE_RECEIPTS,
+        }
+    }
+
+    /// Begins a transaction of PostgreSQL that has both the claim and the body. It saves the user's `lock_timeout`.
+    pub(super) fn begin_holding(isolation: Option<Isolation>) -> &'static str {
+        macro_rules! begin {
+            ($level:literal) => {
+                concat!(
+                    "BEGIN; COMMIT; BEGIN",
+                    $level,
+                    "; SELECT set_config('lock_runtime.lock_timeout', current_setting('lock_timeout'), true); ",
+                    "SET LOCAL lock_timeout = '250ms'; SET LOCAL idle_in_transaction_session_timeout = '60s'; ",
+                    "SET LOCAL lock_runtime.transaction = 'open'",
+                )
+            };
+        }
+        match isolation {
+            None => begin!(""),
+            Some(Isolation::RepeatableRead) => begin!(" ISOLATION LEVEL REPEATABLE READ"),
+            Some(Isolation::Serializable) => begin!(" ISOLATION LEVEL SERIALIZABLE"),
         }
     }
 

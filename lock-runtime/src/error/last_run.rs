@@ -18,6 +18,8 @@ pub struct LastRun {
     pub tick: u64,
     /// With `every`: when the job may run again. Zero means now. `None`: the job has `cron` or `tick`.
     pub due_in: Option<Duration>,
+    /// With `cron`: the due time after the one of this run. `None` if the record is from version 0.1.1 or earlier, or from the database.
+    pub next_due: Option<SystemTime>,
 }
 
 impl LastRun {

@@ -1,6 +1,6 @@
 //! A call of a job: finds its due time, acquires its lock, and reports what has happened.
 
-use super::mistakes;
+use super::{mistakes, rerun};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -193,7 +193,7 @@ impl Call<'_> {
             return Err(LockError::shutting_down(&key));
         }
         let now = quorum.wall_clock.now();
-        let Some(window) = self
+        let Some(mut window) = self
             .options
             .timetable()
             .and_then(|timetable| timetable.at(now))
@@ -202,6 +202,9 @@ impl Call<'_> {
                 "the time is outside of the calendar; correct the clock of this machine".into();
             return Err(LockError::InvalidTick { key, reason });
         };
+        if self.reports.is_some() {
+            rerun::extend(&mut window, self.manager, &key);
+        }
         Ok((window, window.is_open(now)))
     }
 

@@ -10,6 +10,7 @@ mod mistakes;
 pub(crate) mod repeat;
 pub(crate) mod reports;
 mod request;
+mod rerun;
 mod timetable;
 
 pub use method::AsyncMethod;

@@ -42,6 +42,8 @@ pub(crate) struct LeaseInner {
     is_released: AtomicBool,
     /// The function has succeeded.
     has_succeeded: AtomicBool,
+    /// The function has not run, because another transaction had its rows.
+    pub(crate) found_rows_busy: AtomicBool,
     /// A function runs under it. Only its end releases the locks.
     is_guarded: AtomicBool,
     /// That function, and the functions that it has called and that finish in tasks of their own.
@@ -76,8 +78,12 @@ impl LeaseInner {
     ) -> Arc<Self> {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
-        let expiry = Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold());
-        let expiry = Arc::new(expiry);
+        let expiry = Arc::new(if options.redis_is_optional {
+            let most = options.extend.then(|| options.max_hold());
+            Expiry::sliding(acquired, options.ttl, most.unwrap_or(Some(options.ttl)))
+        } else {
+            Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold())
+        });
         let keep = Some(options.hold_at_least).filter(|keep| !keep.is_zero());
         for (turn, grant) in &mut grants {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
@@ -107,6 +113,7 @@ impl LeaseInner {
             }),
             is_released: AtomicBool::new(false),
             has_succeeded: AtomicBool::new(false),
+            found_rows_busy: AtomicBool::new(false),
             is_guarded: AtomicBool::new(false),
             functions: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
@@ -216,6 +223,17 @@ impl LeaseInner {
         self.state().grants.first()?.1.marks()
     }
 
+    /// The marks that functions without a table have left for its key.
+    pub(crate) fn earlier_marks(&self) -> Option<Marks> {
+        self.state().grants.first()?.1.earlier_marks()
+    }
+
+    /// Whether the nodes have granted it. Otherwise, it has `redis = optional`.
+    pub(crate) fn was_granted(&self) -> bool {
+        let state = self.state();
+        state.grants.iter().all(|(_, grant)| grant.was_granted)
+    }
+
     /// When the renewer has to look at it: for a renewal after this time, and at its end. `None`: it has ended.
     pub(super) fn next_look(&self, renewal: Duration) -> Option<Instant> {
         let now = self.quorum.runtime.now();
@@ -283,7 +301,7 @@ impl LeaseInner {
             self.record_end(End::Released);
         }
         self.ended.notify_waiters();
-        if self.is_past_no_return() && !self.has_succeeded.load(Ordering::Acquire) {
+        if self.leaves_mark() && !self.has_succeeded.load(Ordering::Acquire) {
             self.report_doubt("the function has passed its point of no return, and has no result");
         }
         if let Some(result) = state.result
@@ -299,6 +317,11 @@ impl LeaseInner {
         let is_alone = state.grants.len() == 1 && success.is_none();
         let may_go_on = is_held && state.failed_renewal.is_empty() && is_alone;
         let releases = state.grants.into_iter().map(|(turn, mut grant)| {
+            // It has no fencing token for a record, and the next caller may need a real lock.
+            if !grant.was_granted {
+                drop((grant, turn));
+                return None;
+            }
             if let Some(schedule) = success {
                 grant.succeed(schedule);
             }
@@ -325,7 +348,10 @@ impl LeaseInner {
             let grants = state.grants.iter();
             grants.map(|(_, grant)| grant.renewal()).collect()
         };
-        let renewals = renewals.into_iter().map(|renewal| renewal.run(until));
+        let renewals = renewals.into_iter().map(|mut renewal| {
+            renewal.is_optional = self.options.redis_is_optional;
+            renewal.run(until)
+        });
         let renewals = stream::iter(renewals).buffer_unordered(self.renewals_at_a_time());
         let renewed = renewals.collect().await;
         if self.expiry.end() == Some(End::Released) {

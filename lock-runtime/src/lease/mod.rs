@@ -23,6 +23,7 @@ use crate::telemetry::{CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
 pub(crate) use nesting::TransactionTurn;
+pub(crate) use no_return::MarkTable;
 pub(crate) use renewer::Renewers;
 pub(crate) use result::Chosen;
 

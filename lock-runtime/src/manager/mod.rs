@@ -2,6 +2,7 @@
 
 mod installed;
 mod request;
+mod reruns;
 mod shutdown;
 mod state;
 
@@ -10,8 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::admin::check::{Report, check};
-use crate::admin::{self, Clear, ForceRelease, Inspection, Listing};
+use crate::admin::{self, Clear, ForceRelease, Inspection, Listing, WithDatabase};
 use crate::config::{DEFAULT_MAX_TTL, DEFAULT_NODE_TIMEOUT, LockManagerBuilder};
+use crate::database::Database;
 use crate::error::{ConfigError, LockError};
 use crate::key::LockKey;
 use crate::node::{MemoryNode, Node};
@@ -23,6 +25,7 @@ use crate::util::wall_clock::WallClock;
 pub(crate) use installed::scoped;
 pub use installed::{install, installed};
 pub use request::{Always, LockRequest, request};
+pub(crate) use reruns::CHANGED_HERE;
 pub use shutdown::ShutdownReport;
 pub(crate) use state::ManagerInner;
 
@@ -200,7 +203,7 @@ impl LockManager {
     /// [`InvalidKey`](crate::LockError::InvalidKey) if the key cannot be a lock. If a node does not answer, the result
     /// says so.
     pub async fn inspect(&self, key: impl Into<LockKey>) -> Result<Inspection, LockError> {
-        admin::inspect(&self.inner.quorum, key.into()).await
+        admin::inspect_all(&self.inner.quorum, key.into()).await
     }
 
     /// Lists the held locks, the last runs of jobs, and the keys in doubt, whose keys begin with `start`. It looks at the first `limit` keys in
@@ -227,7 +230,7 @@ impl LockManager {
     /// [`InvalidKey`](crate::LockError::InvalidKey) if both `start` and the prefix of the manager are empty.
     /// [`NoQuorum`](crate::LockError::NoQuorum) if too few nodes answered. In a Cluster, each primary has to answer.
     pub async fn list(&self, start: &str, limit: usize) -> Result<Listing, LockError> {
-        admin::list(&self.inner.quorum, start, limit).await
+        admin::list(&self.inner.quorum, start, limit, None).await
     }
 
     /// Takes a lock from its holder, in this process or in another one. For operators.
@@ -269,7 +272,8 @@ impl LockManager {
         admin::force_release(&self.inner.quorum, key.into(), permit, self.inner.max_ttl).await
     }
 
-    /// Lets a job run again, although it has succeeded. For operators. It only clears the record, and starts no run.
+    /// Lets a job run again, although it has succeeded. For operators. It only clears the record in Redis, and starts no run.
+    /// [`with_database`](Self::with_database) also clears a receipt, and [`request_run`](Self::request_run) starts a run.
     ///
     /// It takes at most seven `node_timeout`s. Dropping the future does not stop it.
     ///
@@ -289,7 +293,7 @@ impl LockManager {
     }
 
     /// Clears the stored result of a function with `remember`, so that the next call runs it again. For operators. It also
-    /// clears a key in doubt, but no receipt in the database.
+    /// clears a key in doubt, but nothing in the database. For that, use [`with_database`](Self::with_database).
     ///
     /// Dropping the future does not stop it.
     ///
@@ -304,6 +308,15 @@ impl LockManager {
             self.inner.max_ttl,
         )
         .await
+    }
+
+    /// The operations of an operator, for the nodes and for the table in this pool together.
+    pub fn with_database<D: Database>(&self, database: D) -> WithDatabase<D> {
+        WithDatabase {
+            quorum: Arc::clone(&self.inner.quorum),
+            max_ttl: self.inner.max_ttl,
+            database,
+        }
     }
 
     /// Releases all locks of this process before it exits.

@@ -168,10 +168,20 @@ impl<R> LockRequest<R> {
     /// [`run`](Self::run) returns when its release is queued, which saves one of two round trips.
     ///
     /// Another process can find the lock busy for a moment after that, but this manager does not. Call
-    /// [`shutdown`](crate::LockManager::shutdown) before the process exits, or the lock can stay for its TTL. With `remember` or a
-    /// schedule, this gives [`LockError::InvalidCall`].
+    /// [`shutdown`](crate::LockManager::shutdown) before the process exits, or the lock can stay for its TTL. With a schedule, or with
+    /// `remember` and no transaction, this gives [`LockError::InvalidCall`].
     pub fn release_in_background(mut self) -> Self {
         self.options.releases_in_background = true;
+        self
+    }
+
+    /// The [`transaction`](Self::transaction) keeps the rows of its keys locked, so the call also works while Redis is down.
+    /// This is `redis = optional` of the attribute.
+    ///
+    /// The closure must not pause for longer than the TTL between two statements, because the database then ends the transaction.
+    /// Without a transaction, or with `every`, `fenced` or `hold_at_least`, this gives [`LockError::InvalidCall`].
+    pub fn redis_is_optional(mut self) -> Self {
+        self.options.redis_is_optional = true;
         self
     }
 

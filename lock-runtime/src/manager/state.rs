@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::reruns::KnownReruns;
 use crate::acquire::Acquirer;
 use crate::key::LockKey;
 use crate::quorum::Quorum;
@@ -15,6 +16,7 @@ pub(crate) struct ManagerInner {
     pub(crate) acquirer: Acquirer,
     pub(crate) max_ttl: Duration,
     pub(crate) meters: Meters,
+    pub(crate) reruns: Arc<KnownReruns>,
     /// The job that has last used each key, to find two jobs with one key.
     pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
     /// The function with `remember` that has last used a key or a template (`true`), by its hash.
@@ -29,6 +31,7 @@ impl ManagerInner {
             quorum,
             max_ttl,
             meters: Meters::new(),
+            reruns: Arc::default(),
             jobs: Mutex::default(),
             remembering: Mutex::default(),
         }

@@ -28,7 +28,9 @@ pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 /// Every kind of node refuses the same keys, so that a test in memory finds such a key.
-pub(crate) use redis::keys::{MOST_PERMITS, PermitKeys, is_alias, permit_of, reserved};
+pub(crate) use redis::keys::{
+    MOST_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
+};
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use stored::record::{
@@ -99,6 +101,17 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     fn holder(self: Arc<Self>, key: Arc<str>, deadline: Deadline) -> Pending<Option<Holder>> {
         let state = self.inspect(key, deadline);
         Box::pin(async { Ok(state.await?.holder) })
+    }
+
+    /// Stores a text under a key of ours, even if the vote does not count. [`holder`](Self::holder) returns it as the owner.
+    fn put(
+        self: Arc<Self>,
+        _key: Arc<str>,
+        _text: Arc<[u8]>,
+        _life: Duration,
+        _: Deadline,
+    ) -> Pending<()> {
+        Box::pin(ready(Err("it stores only locks".into())))
     }
 
     /// Takes the lock from its owner, even if the vote does not count. Returns the owner, and how long its tombstone stays.

@@ -18,8 +18,9 @@ const PERIODS: RangeInclusive<Duration> =
 const PERIOD_RULE: &str = "must be at least 100ms and at most a year";
 
 const NEEDS_RUNTIME: &str = "`on_cancel = finish` needs a tokio runtime; call the function in one, or use `on_cancel = stop`";
-const RESULT_WITH_KEYS: &str =
-    "`remember` works with one key; acquire the other locks around this call";
+const RESULT_WITH_KEYS: &str = "`remember` works with one key, unless the call has a transaction; add one, or acquire the other locks around this call";
+const KEYS_NEED_REQUEST: &str = "the first key gets the result, so a wrong order would return the result of another call; add `request`";
+const OPTIONAL_NEEDS_TRANSACTION: &str = "without Redis, only a transaction excludes other calls; add `database` and `transaction`, or remove `redis = optional`";
 const RESULT_WITH_HOLD: &str =
     "`remember` already keeps the function from running again; remove hold_at_least";
 const BACKGROUND: &str = "a job or a result is stored by the release, so it has to be confirmed; remove `release = background`";
@@ -38,6 +39,9 @@ impl LockOptions {
 
     /// Checks the options, and adapts them to the manager.
     pub(crate) fn checked(mut self, max_ttl: Duration) -> Result<Self, LockError> {
+        if let (Some(remember), [first, _, ..]) = (&mut self.remember, &*self.keys) {
+            remember.key.get_or_insert_with(|| first.clone());
+        }
         self.keys.sort_unstable();
         self.keys.dedup();
         let key = self.first_key();
@@ -89,7 +93,7 @@ impl LockOptions {
         let needs_one_holder = [
             (self.keys.len() > 1, "several keys"),
             (remembers, "`remember`"),
-            (self.has_transaction, "`transaction`"),
+            (self.has_transaction(), "`transaction`"),
             (self.is_job(), "a schedule"),
             (self.fenced, "`fenced`"),
         ];
@@ -103,19 +107,58 @@ impl LockOptions {
             format!("`permits` must be from 1 to {MOST_PERMITS}")
         } else if let (Some(_), Some((_, other))) = (self.permits, other) {
             format!("`permits` cannot be combined with {other}; {PERMIT_AROUND}")
-        } else if remembers && self.keys.len() > 1 {
+        } else if remembers && self.keys.len() > 1 && !self.has_transaction() {
             RESULT_WITH_KEYS.into()
+        } else if remembers && self.keys.len() > 1 && hash.is_none() {
+            KEYS_NEED_REQUEST.into()
+        } else if let Some(reason) = self.fault_without_redis() {
+            reason.into()
         } else if remembers && !self.hold_at_least.is_zero() {
             RESULT_WITH_HOLD.into()
         } else if remembers && !PERIODS.contains(&life) {
             format!("`remember` is {life:?}, but {PERIOD_RULE}")
         } else if let Some(Err(error)) = hash {
             format!("`request` cannot be serialized: {error}")
-        } else if self.releases_in_background && (remembers || self.is_job()) {
+        } else if self.releases_in_background
+            && (remembers && !self.has_transaction() || self.is_job())
+        {
             BACKGROUND.into()
         } else {
             return None;
         })
+    }
+
+    fn fault_without_redis(&self) -> Option<&'static str> {
+        let faults = [
+            (!self.has_transaction(), OPTIONAL_NEEDS_TRANSACTION),
+            (
+                self.schedule.and_then(Schedule::period).is_some(),
+                "only Redis knows the last run of `every`; use `cron` or `tick`, or remove `redis = optional`",
+            ),
+            (
+                self.fenced,
+                "fencing tokens come from Redis; remove `fenced`, or remove `redis = optional`",
+            ),
+            (
+                !self.hold_at_least.is_zero(),
+                "only Redis keeps a lock after its function; remove hold_at_least, or remove `redis = optional`",
+            ),
+        ];
+        let fault = faults.into_iter().find(|(is_set, _)| *is_set);
+        Some(fault.filter(|_| self.redis_is_optional)?.1)
+    }
+
+    /// Why the function cannot have a point of no return, if it cannot.
+    pub(crate) fn refuses_mark(&self) -> Option<&'static str> {
+        if self.remember.is_none() || !self.finishes {
+            Some("`point_of_no_return` needs `remember`, and does not work with `on_cancel = stop`")
+        } else if self.redis_is_optional || self.keys.len() > 1 {
+            Some(
+                "`point_of_no_return` does not work with `redis = optional` or several keys; use one key, and `database` without `transaction`",
+            )
+        } else {
+            None
+        }
     }
 
     /// The setting that is wrong, and why.

@@ -29,8 +29,9 @@ pub(crate) struct LockOptions {
     pub(crate) on_lost: OnLost,
     /// The function runs in a task of its own, so that it finishes if its caller is dropped.
     pub(crate) finishes: bool,
-    /// The function runs in a transaction, and its result is only in the database.
-    pub(crate) has_transaction: bool,
+    pub(crate) storage: Storage,
+    /// The transaction keeps its rows locked, so the call continues if the nodes grant nothing.
+    pub(crate) redis_is_optional: bool,
     /// The body cannot reach its lease, so it has no point of no return.
     pub(crate) hides_lease: bool,
     pub(crate) body: Body,
@@ -49,6 +50,17 @@ pub(crate) struct LockOptions {
     pub(crate) cron: Option<Box<Result<Timetable, String>>>,
     pub(crate) origin: Origin,
     pub(crate) remember: Option<Box<Remembering>>,
+}
+
+/// Where a success is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Storage {
+    #[default]
+    Nodes,
+    /// The result and the mark are in the table. The body has no connection.
+    Table,
+    /// The body runs in a transaction, which also writes the receipt.
+    Transaction,
 }
 
 /// What runs under a lock. With several attributes on one function, the body of each later one is the earlier one.
@@ -92,6 +104,8 @@ pub(crate) struct Remembering {
     pub(crate) request_hash: Option<Result<Box<[u8]>, Arc<str>>>,
     /// The template of the key, with `*` for each placeholder.
     pub(crate) template: Option<&'static str>,
+    /// Of several keys, the first as written.
+    pub(crate) key: Option<LockKey>,
 }
 
 /// The patience of `wait = forever`.
@@ -122,9 +136,15 @@ impl LockOptions {
         }
     }
 
-    /// The key that errors and logs name.
+    /// The key that has the result or the record. Errors and logs name it.
     pub(crate) fn first_key(&self) -> LockKey {
-        self.keys.first().cloned().unwrap_or_else(|| "".into())
+        let written = self.remember.as_ref().and_then(|it| it.key.as_ref());
+        let first = written.or(self.keys.first());
+        first.cloned().unwrap_or_else(|| "".into())
+    }
+
+    pub(crate) fn has_transaction(&self) -> bool {
+        self.storage == Storage::Transaction
     }
 
     pub(crate) fn max_hold(&self) -> Option<Duration> {
@@ -141,8 +161,12 @@ impl LockOptions {
 
     /// Whether the nodes store a fencing token. A record, a result and a mark each have one.
     pub(crate) fn needs_token(&self) -> bool {
-        let stores_nothing = self.has_transaction && self.hides_lease;
-        self.fenced || self.schedule.is_some() || self.remember.is_some() && !stores_nothing
+        let stores = match self.storage {
+            Storage::Nodes => true,
+            Storage::Table => false,
+            Storage::Transaction => !self.hides_lease && self.refuses_mark().is_none(),
+        };
+        self.fenced || self.schedule.is_some() || self.remember.is_some() && stores
     }
 
     /// How long a transaction waits for its turn, and then for its rows.
@@ -168,25 +192,31 @@ impl LockOptions {
     /// What the nodes look for before they grant the lock.
     pub(crate) fn lookup(&self) -> Option<Lookup> {
         if self.remember.is_some() {
-            let room = match (self.has_transaction, self.needs_token()) {
+            let room = match self.storage {
                 // The attempt knows how much room the nodes need.
-                (false, _) => Some(0),
-                (true, needs_token) => needs_token.then_some(TOKEN_BYTES),
+                Storage::Nodes => Some(0),
+                _ => self.needs_token().then_some(TOKEN_BYTES),
             };
             return Some(Lookup::Result(Recall::First { room }));
         }
         self.schedule.map(|schedule| Lookup::Job(schedule.job()))
     }
 
-    /// What it needs from a lock that another caller hands over.
-    pub(crate) fn needs(&self) -> Needs {
+    /// The same for one of its keys.
+    pub(crate) fn lookup_at(&self, key: &LockKey) -> Option<Lookup> {
+        self.lookup()
+            .filter(|_| self.keys.len() == 1 || *key == self.first_key())
+    }
+
+    /// What it needs from this lock, if another caller hands it over.
+    pub(crate) fn needs(&self, key: &LockKey) -> Needs {
         Needs {
             ttl: self.ttl,
             fenced: self.fenced,
             origin: self.origin,
             // The nodes have to look for a record.
             alone: self.keys.len() == 1 && self.lookup().is_none(),
-            lookup: self.lookup(),
+            lookup: self.lookup_at(key),
         }
     }
 }

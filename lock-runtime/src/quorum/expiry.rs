@@ -18,6 +18,8 @@ pub(crate) struct Expiry {
     start: Instant,
     /// The end of the lease with all its renewals.
     max: u64,
+    /// It never reports more remaining time than this.
+    horizon: u64,
     /// The end of the lease in nanoseconds after `start`. From [`ENDED`] on, how it ended.
     word: AtomicU64,
 }
@@ -40,7 +42,19 @@ impl Expiry {
         Self {
             start,
             max,
+            horizon: u64::MAX,
             word: AtomicU64::new(word),
+        }
+    }
+
+    /// A lease that needs no renewal, because the database is its lock. It always has one TTL left, until `max_hold` is near.
+    pub(crate) fn sliding(start: Instant, ttl: Duration, max_hold: Option<Duration>) -> Self {
+        let max = max_hold.map_or(ENDED - 1, nanos);
+        Self {
+            start,
+            max,
+            horizon: nanos(ttl),
+            word: AtomicU64::new(max),
         }
     }
 
@@ -48,7 +62,7 @@ impl Expiry {
     pub(crate) fn remaining(&self, now: Instant) -> Duration {
         let word = self.word.load(Ordering::Acquire);
         let end = if word < ENDED { word } else { 0 };
-        Duration::from_nanos(end.saturating_sub(self.age(now)))
+        Duration::from_nanos(end.saturating_sub(self.age(now)).min(self.horizon))
     }
 
     /// How it ended, if it has.

@@ -31,7 +31,7 @@ pub(crate) struct Grant {
     /// If it is released earlier, the lock stays until then.
     pub(crate) keep_until: Option<Instant>,
     /// A majority has granted it, so other processes may wait for its release.
-    pub(super) was_granted: bool,
+    pub(crate) was_granted: bool,
     /// The function that releases it, if it was not lost before.
     pub(crate) released_by: Option<CallMetrics>,
     /// Its function does not wait for the release.
@@ -75,6 +75,15 @@ impl Grant {
         })
     }
 
+    /// For a call whose lock is in the database. A shutdown waits for it, and a renewal takes the lock if the nodes are back.
+    pub(crate) fn without_nodes(
+        quorum: &Arc<Quorum>,
+        key: &LockKey,
+        ttl: Duration,
+    ) -> Result<Self, getrandom::Error> {
+        Self::new(quorum, &Wanted::new(key, ttl))
+    }
+
     /// The end of the lease. If the TTL is too short, it has ended already.
     pub(crate) fn until(&self) -> Instant {
         validity::deadline(self.sent, self.ttl).unwrap_or(self.sent)
@@ -100,6 +109,7 @@ impl Grant {
             owner: Arc::clone(&self.owner),
             ttl: self.ttl,
             fence: self.last_fence(),
+            is_optional: false,
         }
     }
 

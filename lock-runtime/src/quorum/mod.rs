@@ -53,6 +53,7 @@ pub(crate) use stored::Found;
 pub(crate) use stored::mark::Marks;
 pub use stored::record::Tick;
 pub(crate) use stored::record::{Schedule, Window};
+pub(crate) use stored::reruns;
 pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
 pub(crate) use survey::Vacancies;
 pub(crate) use verdict::NotAcquired;

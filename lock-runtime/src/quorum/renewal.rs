@@ -17,6 +17,8 @@ pub(crate) struct Renewal {
     pub(super) owner: Arc<Ownership>,
     pub(super) ttl: Duration,
     pub(super) fence: Option<Fence>,
+    /// The database is the lock, so only an operator can take it.
+    pub(crate) is_optional: bool,
 }
 
 /// The result of a renewal.
@@ -37,6 +39,7 @@ impl Renewal {
             owner,
             ttl,
             fence,
+            is_optional,
         } = self;
         let sent = quorum.runtime.now();
         let action = Action::Renew {
@@ -59,7 +62,13 @@ impl Renewal {
             });
             Renewed::Unknown(votes)
         };
+        let was_forced = |reply: &_| matches!(reply, Some(Ok(Answer::Held(other))) if other.was_forced() && owner.token.is(other.as_bytes()));
         match inbox.read(decide) {
+            Some(Decision::Busy)
+                if is_optional && !inbox.read(|replies| replies.iter().any(was_forced)) =>
+            {
+                unknown()
+            }
             Some(Decision::Granted) => {
                 validity::deadline(sent, ttl).map_or_else(unknown, Renewed::Until)
             }

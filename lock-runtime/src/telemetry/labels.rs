@@ -85,7 +85,7 @@ labels! {
         InDoubt = "in_doubt",
     }
 
-    /// How a call with `transaction` has ended, if it got as far as the database.
+    /// How a call with `database` has ended, if it got as far as the database.
     TransactionOutcome {
         Committed = "committed",
         /// The table had a receipt.

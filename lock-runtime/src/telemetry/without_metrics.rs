@@ -48,6 +48,8 @@ impl CallMetrics {
     pub(crate) fn remembers(&self) {}
     pub(crate) fn result(&self, _: ResultOutcome) {}
     pub(crate) fn has_transaction(&self) {}
+    pub(crate) fn redis_is_optional(&self) {}
+    pub(crate) fn without_redis(&self) {}
     pub(crate) fn transaction(&self, _: TransactionOutcome) {}
     pub(crate) fn lost(&self, _: Loss) {}
     pub(crate) fn renewed(&self, _: RenewalOutcome) {}

@@ -1,6 +1,7 @@
 //! Small helpers that know nothing of locks.
 
 pub(crate) mod fmt;
+pub(crate) mod hex;
 pub(crate) mod mutex;
 pub(crate) mod random;
 pub(crate) mod time;

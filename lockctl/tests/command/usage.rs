@@ -146,9 +146,12 @@ fn it_refuses_exactly_the_pairs_of_the_table() {
         "cron" => Some("--cron @hourly"),
         "every" => Some("--every 1h"),
         "tick" => Some("--tick 1"),
-        "fenced" | "release = background" | "on_cancel = finish" | "remember" | "transaction" => {
-            None
-        }
+        "fenced"
+        | "release = background"
+        | "on_cancel = finish"
+        | "remember"
+        | "transaction"
+        | "redis = optional" => None,
         _ => panic!("does lockctl have a flag for {setting}?"),
     };
     for (key, (pair, is_refused)) in lock_tests::conflicts::pairs(false).into_iter().enumerate() {

@@ -21,6 +21,7 @@ async fn call(pair: [&str; 2], db: &SqlitePool) -> Option<Result<(), LockError>>
             "extend = false" => lock.extend(false),
             "fenced" => lock.fenced(true),
             "permits" => lock.permits(2),
+            "redis = optional" => lock.redis_is_optional(),
             "release = background" => lock.release_in_background(),
             "keys" | "on_cancel = finish" | "cron" | "every" | "tick" | "remember"
             | "transaction" => lock,
@@ -29,7 +30,7 @@ async fn call(pair: [&str; 2], db: &SqlitePool) -> Option<Result<(), LockError>>
     }
     macro_rules! run {
         ($lock:expr) => {
-            if has("transaction") {
+            if has("transaction") || has("redis = optional") {
                 let body = $lock
                     .transaction(db)
                     .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));

@@ -11,6 +11,7 @@ mod pods;
 mod recipes;
 mod records;
 mod repeat;
+mod rerun;
 mod restart;
 mod tick;
 

@@ -183,7 +183,7 @@ async fn a_shutdown_ends_it_after_the_running_call() {
 }
 
 #[tokio::test]
-async fn it_sends_nothing_while_no_job_is_due() {
+async fn it_only_asks_for_requests_while_no_job_is_due() {
     logs::capture();
     let fleet = Fleet::start(1);
     let server = &fleet.servers()[0];
@@ -199,11 +199,10 @@ async fn it_sends_nothing_while_no_job_is_due() {
     })
     .await;
     server.reset_command_stats();
-    stays(SECOND / 2, "no key is read or written", || {
+    stays(SECOND / 2, "no key of the job is read or written", || {
         let sent = server.command_stats();
-        ["eval", "evalsha", "pttl"]
-            .iter()
-            .all(|command| !sent.contains_key(*command))
+        let has_script = ["eval", "evalsha"].iter().any(|it| sent.contains_key(*it));
+        !has_script && sent.get("pttl") <= Some(&1)
     })
     .await;
 }

@@ -42,6 +42,15 @@ async fn the_retry_of_a_payment_waits_for_the_standby() {
 }
 
 #[tokio::test]
+async fn the_retry_of_a_payment_without_redis_waits_for_the_standby() {
+    #[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", database = db, transaction = tx, redis = optional)]
+    async fn pay(db: PgPool) -> Result<(), Error> {
+        book(tx, "account", "").await.map(drop)
+    }
+    a_retry_waits_for_the_standby(pay).await;
+}
+
+#[tokio::test]
 async fn the_retry_of_a_job_waits_for_the_standby() {
     a_retry_waits_for_the_standby(job).await;
 }

@@ -1,10 +1,13 @@
 //! `database` and `transaction`: the database has the last word, even if the lock excludes nothing.
 
+mod cards;
 mod drivers;
 mod durability;
 mod enclosing;
 mod errors;
 mod memory;
+mod operator;
+mod optional;
 mod other_driver;
 mod pool;
 mod rule;
@@ -53,6 +56,16 @@ async fn start() -> (Postgres, PgPool) {
     let db = connect(&postgres.url(), 10).await;
     create_table(&db).await.unwrap();
     (postgres, db)
+}
+
+async fn sqlite() -> sqlx::SqlitePool {
+    let options = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+    let db = options
+        .test_before_acquire(false)
+        .connect("sqlite::memory:");
+    let db = db.await.unwrap();
+    create_table(&db).await.unwrap();
+    db
 }
 
 /// Only adds a row, so no row lock of the database protects what it has read.

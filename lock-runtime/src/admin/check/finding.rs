@@ -131,4 +131,6 @@ pub enum FindingKind {
     SomeReplicasNotAsked,
     /// It is one of several nodes, and `INFO` does not show every restart or failover.
     RestartsNotDetected,
+    /// The state of the table `lock_claims_v1`, from [`WithDatabase::check`](crate::WithDatabase::check).
+    Database,
 }

@@ -10,8 +10,10 @@ use serde::de::DeserializeOwned;
 use super::Finish;
 use crate::call::fallback::JobResult;
 use crate::call::outcome::codec::{Storable, fingerprint};
-use crate::call::outcome::{Begun, Nodes, Ran};
+use crate::call::outcome::results::results_in;
+use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
 use crate::call::{Guard, running_lease};
+use crate::database::SharedDatabase;
 use crate::error::LockError;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
@@ -80,6 +82,7 @@ impl LockRequest {
             life: time,
             request_hash: None,
             template: None,
+            key: None,
         }));
         self.finish_on_cancel().typed()
     }
@@ -116,13 +119,7 @@ impl LockRequest<Remember> {
         T: Serialize + DeserializeOwned + Send + 'static,
         E: Send + 'static,
     {
-        let (mut guard, codec) = (Guard::new(self), Result::<T, E>::codec());
-        if let Begun::Replayed(value) = guard.begin(Nodes, &codec).await? {
-            return Ok(Ok(Remembered::replayed(value)));
-        }
-        let body = async { body(running_lease()).await };
-        let ran = guard.spawn(Nodes, body, Result::is_ok, codec, JobResult::error_text);
-        ran.await.map(Remembered::of)
+        in_task(self, Nodes, body).await
     }
 }
 
@@ -138,12 +135,101 @@ impl LockRequest<Remember<Stop>> {
         Fut: Future<Output = Result<T, E>>,
         T: Serialize + DeserializeOwned,
     {
-        let (mut guard, codec) = (Guard::new(self), Result::<T, E>::codec());
-        if let Begun::Replayed(value) = guard.begin(Nodes, &codec).await? {
-            return Ok(Ok(Remembered::replayed(value)));
-        }
-        let body = async { body(running_lease()).await };
-        let ran = guard.complete(Nodes, body, Result::is_ok, codec);
-        ran.await.map(Remembered::of)
+        in_place(self, Nodes, body).await
     }
+}
+
+/// A request whose result and mark are in a database. Created by [`LockRequest::database`].
+///
+/// Needs the feature `remember`.
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is run"]
+#[non_exhaustive]
+pub struct DatabaseRequest<D, C = Finish> {
+    request: LockRequest<Remember<C>>,
+    database: D,
+}
+
+impl<C> LockRequest<Remember<C>> {
+    /// Stores the result, and the mark of a [point of no return](Lease::point_of_no_return), in the table of this pool. The closure holds no
+    /// connection. This is `database` without `transaction` of the attribute. Call it after all other settings.
+    pub fn database<D: SharedDatabase>(self, database: D) -> DatabaseRequest<D, C> {
+        DatabaseRequest {
+            request: self,
+            database,
+        }
+    }
+}
+
+impl<D: SharedDatabase> DatabaseRequest<D> {
+    /// Returns the stored value. If there is none, runs the closure in a task, and returns when its value is stored.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError`] contains the reason if there is no value, and the closure did not run or was stopped.
+    pub async fn run<F, Fut, T, E>(self, body: F) -> Result<Result<Remembered<T>, E>, LockError>
+    where
+        F: FnOnce(Arc<Lease>) -> Fut + Send + 'static,
+        Fut: Future<Output = Result<T, E>> + Send + 'static,
+        T: Serialize + DeserializeOwned + Send + 'static,
+        E: Send + 'static,
+    {
+        in_task(self.request, results_in(&self.database), body).await
+    }
+}
+
+impl<D: SharedDatabase> DatabaseRequest<D, Stop> {
+    /// Returns the stored value. If there is none, runs the closure, and returns when its value is stored.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError`] contains the reason if there is no value, and the closure did not run or was stopped.
+    pub async fn run<F, Fut, T, E>(self, body: F) -> Result<Result<Remembered<T>, E>, LockError>
+    where
+        F: FnOnce(Arc<Lease>) -> Fut,
+        Fut: Future<Output = Result<T, E>>,
+        T: Serialize + DeserializeOwned,
+    {
+        in_place(self.request, results_in(&self.database), body).await
+    }
+}
+
+async fn in_task<S: Store, F, Fut, T, E>(
+    request: LockRequest<Remember>,
+    outcome: impl Outcome<Open = (S, ())>,
+    body: F,
+) -> Result<Result<Remembered<T>, E>, LockError>
+where
+    F: FnOnce(Arc<Lease>) -> Fut + Send + 'static,
+    Fut: Future<Output = Result<T, E>> + Send + 'static,
+    T: Serialize + DeserializeOwned + Send + 'static,
+    E: Send + 'static,
+{
+    let (mut guard, codec) = (Guard::new(request), Result::<T, E>::codec());
+    let store = match guard.begin(outcome, &codec).await? {
+        Begun::Replayed(value) => return Ok(Ok(Remembered::replayed(value))),
+        Begun::Open((store, ())) => store,
+    };
+    let body = async { body(running_lease()).await };
+    let ran = guard.spawn(store, body, Result::is_ok, codec, JobResult::error_text);
+    ran.await.map(Remembered::of)
+}
+
+async fn in_place<S: Store, Fut, T, E>(
+    request: LockRequest<Remember<Stop>>,
+    outcome: impl Outcome<Open = (S, ())>,
+    body: impl FnOnce(Arc<Lease>) -> Fut,
+) -> Result<Result<Remembered<T>, E>, LockError>
+where
+    Fut: Future<Output = Result<T, E>>,
+    T: Serialize + DeserializeOwned,
+{
+    let (mut guard, codec) = (Guard::new(request), Result::<T, E>::codec());
+    let store = match guard.begin(outcome, &codec).await? {
+        Begun::Replayed(value) => return Ok(Ok(Remembered::replayed(value))),
+        Begun::Open((store, ())) => store,
+    };
+    let body = async { body(running_lease()).await };
+    let ran = guard.complete(store, body, Result::is_ok, codec);
+    ran.await.map(Remembered::of)
 }

@@ -63,6 +63,12 @@ impl<D, R> TransactionRequest<D, R> {
         self.isolation = Some(isolation);
         self
     }
+
+    /// The same as [`LockRequest::redis_is_optional`].
+    pub fn redis_is_optional(mut self) -> Self {
+        self.request = self.request.redis_is_optional();
+        self
+    }
 }
 
 macro_rules! without_result {

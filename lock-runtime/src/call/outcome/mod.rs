@@ -5,6 +5,7 @@
 //! | plain | never | not stored |
 //! | job | the nodes look for its record | a record that the release leaves |
 //! | `remember` | the nodes look for its result | a result that the release leaves |
+//! | `remember` with `database` | the nodes look, and then the table | a result in the table |
 //! | `transaction` | the nodes look, and then the [table] | a commit with its receipt |
 
 #![allow(
@@ -16,6 +17,8 @@
 
 #[cfg(feature = "remember")]
 pub(crate) mod codec;
+#[cfg(feature = "remember")]
+pub(crate) mod results;
 pub(crate) mod table;
 
 use std::convert::Infallible;
@@ -24,7 +27,7 @@ use std::sync::Arc;
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::node::{Content, Kept, Kind};
-use crate::options::LockOptions;
+use crate::options::{LockOptions, Storage};
 use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
 
@@ -32,7 +35,7 @@ use crate::telemetry::CALL_LINES;
 pub(super) type Json = Result<Vec<u8>, String>;
 
 pub trait Outcome {
-    const HAS_TRANSACTION: bool;
+    const STORAGE: Storage;
 
     /// The [`Store`], and what the body gets.
     type Open;
@@ -45,23 +48,39 @@ pub trait Store: Send + 'static {
     /// Storing takes time, and cannot be undone.
     const COMMITS: bool;
 
-    /// How is a success stored? Returns the result that the release has to leave on the nodes.
+    /// How is a success stored?
     fn store(
         self,
         lease: &LeaseInner,
         json: Option<Json>,
-    ) -> impl Future<Output = Result<Option<Content>, LockError>> + Send;
+    ) -> impl Future<Output = Result<Success, LockError>> + Send;
 
     /// The body has failed.
     fn undo(self, lease: &LeaseInner) -> impl Future<Output = ()> + Send;
 }
 
-/// The outcome of a call without a transaction. The nodes have looked before they granted the lock.
+/// Where a success is.
+#[derive(Debug)]
+#[cfg_attr(
+    not(feature = "remember"),
+    allow(dead_code, reason = "some are for results")
+)]
+pub(super) enum Success {
+    /// The release leaves it on the nodes, with this result.
+    ForNodes(Option<Content>),
+    Committed,
+    /// The table has the result of another function.
+    Superseded(Content),
+    /// The database has not confirmed the result.
+    Unconfirmed,
+}
+
+/// The outcome of a call without a database. The nodes have looked before they granted the lock.
 #[derive(Debug)]
 pub struct Nodes;
 
 impl Outcome for Nodes {
-    const HAS_TRANSACTION: bool = false;
+    const STORAGE: Storage = Storage::Nodes;
 
     type Open = (Self, ());
 
@@ -73,25 +92,25 @@ impl Outcome for Nodes {
 impl Store for Nodes {
     const COMMITS: bool = false;
 
-    async fn store(
-        self,
-        lease: &LeaseInner,
-        json: Option<Json>,
-    ) -> Result<Option<Content>, LockError> {
-        let name = lease.options.name;
-        if let Some(Err(reason)) = &json
-            && let Some(left_out) = CALL_LINES.may_log(name, "no value")
-        {
-            tracing::error!(name, reason, left_out, "result not stored");
-        }
-        Ok(json.map(|json| Content {
+    async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
+        log_missing_value(lease, json.as_ref());
+        Ok(Success::ForNodes(json.map(|json| Content {
             kind: json.as_ref().map_or(Kind::NoValue, |_| Kind::Value),
             request_hash: lease.options.request_hash().map(Box::from),
             payload: json.unwrap_or_else(String::into_bytes).into(),
-        }))
+        })))
     }
 
     async fn undo(self, _: &LeaseInner) {}
+}
+
+fn log_missing_value(lease: &LeaseInner, json: Option<&Json>) {
+    let name = lease.options.name;
+    if let Some(Err(reason)) = json
+        && let Some(left_out) = CALL_LINES.may_log(name, "no value")
+    {
+        tracing::error!(name, reason, left_out, "result not stored");
+    }
 }
 
 /// Why a body does not run.

@@ -1,11 +1,12 @@
 //! The outcome of `transaction`: the table says whether the work is done, and a success is a commit with its receipt.
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::{Either, select};
 use tokio::sync::oneshot;
 
-use super::{Json, NotRun, Outcome, Store};
+use super::{Json, NotRun, Outcome, Store, Success};
 use crate::database::claim::{Claimed, claim};
 use crate::database::commit::{commit, roll_back};
 use crate::database::failure::refused;
@@ -14,8 +15,8 @@ use crate::database::rows::Rows;
 use crate::database::{Database, Isolation, Session};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
-use crate::node::Content;
-use crate::telemetry::{CALL_LINES, SETTING_LINES};
+use crate::options::Storage;
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
 
 /// The arguments `database` and `isolation`.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub fn table<D: Database>(database: &D, isolation: Option<Isolation>) -> Table<'
 }
 
 impl<D: Database> Outcome for Table<'_, D> {
-    const HAS_TRANSACTION: bool = true;
+    const STORAGE: Storage = Storage::Transaction;
 
     type Open = (Transaction<D::Session>, Lent<D::Session>);
 
@@ -36,11 +37,9 @@ impl<D: Database> Outcome for Table<'_, D> {
         warn_of_missing_receipt(lease);
         // A call that waits for its lock needs no room for this.
         Box::pin(async move {
-            let claimed =
-                match select(pin!(claim(self.0, self.1, lease)), pin!(lease.ended())).await {
-                    Either::Left((claimed, _)) => claimed,
-                    Either::Right((end, _)) => Err(lease.unused_error(end)),
-                };
+            let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
+            let is_busy = claimed.as_ref().is_err_and(LockError::is_busy);
+            lease.found_rows_busy.store(is_busy, Ordering::Release);
             match claimed.map_err(NotRun::Error)? {
                 Claimed::Open(open, rows) => {
                     let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
@@ -59,6 +58,17 @@ impl<D: Database> Outcome for Table<'_, D> {
                 }
             }
         })
+    }
+}
+
+/// Runs a step before the body, unless the lease ends first.
+pub(super) async fn while_held<T>(
+    lease: &LeaseInner,
+    step: impl Future<Output = Result<T, LockError>>,
+) -> Result<T, LockError> {
+    match select(pin!(step), pin!(lease.ended())).await {
+        Either::Left((found, _)) => found,
+        Either::Right((end, _)) => Err(lease.unused_error(end)),
     }
 }
 
@@ -94,17 +104,14 @@ impl<S: Session> Store for Transaction<S> {
     const COMMITS: bool = true;
 
     /// The result is only in the table, so the nodes get none.
-    async fn store(
-        mut self,
-        lease: &LeaseInner,
-        json: Option<Json>,
-    ) -> Result<Option<Content>, LockError> {
+    async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         let Ok(mut session) = self.session.try_recv() else {
             let key = lease.options.first_key();
             return Err(refused(key, "the function has kept its connection"));
         };
         commit(&mut session, &self.rows, lease, json).await?;
-        Ok(None)
+        lease.metrics.result(ResultOutcome::Fresh);
+        Ok(Success::Committed)
     }
 
     async fn undo(mut self, lease: &LeaseInner) {
@@ -116,7 +123,9 @@ impl<S: Session> Store for Transaction<S> {
 
 fn warn_of_missing_receipt(lease: &LeaseInner) {
     let options = &lease.options;
-    let mut all = lease.chain().skip(1).map(|lease| &lease.options);
+    let all = lease.chain().skip(1).map(|lease| &lease.options);
+    // A function with its result in the table books its work like this.
+    let mut all = all.filter(|outer| outer.storage != Storage::Table);
     if !receipt::is_written(options)
         && let Some(outer) = all.find(|outer| outer.remember.is_some() || outer.is_job())
         && SETTING_LINES.may_log(options.name, "no receipt").is_some()

@@ -199,6 +199,9 @@ impl Repeating {
         mut call: impl FnMut() -> Fut,
     ) -> Result<(), LockError> {
         while self.is_open() {
+            for (id, plan) in &mut self.plans {
+                plan.before_call(id);
+            }
             let pauses = self
                 .plans
                 .iter()
@@ -264,9 +267,12 @@ impl Repeating {
                 Err(_) => {}
             }
             let attempts = self.attempts.load(Ordering::Relaxed);
-            let plan = self.plans.entry(id).or_insert_with(Plan::new);
+            let plan = self
+                .plans
+                .entry(id)
+                .or_insert_with(|| Plan::new(&report.manager));
             let wake = plan.update(&report, attempts, failure.as_deref()).await;
-            wakes.push(wake.wait(report.manager).boxed());
+            wakes.push(wake.wait(report, plan.request).boxed());
         }
         if lacks_job
             && !has_failed_run

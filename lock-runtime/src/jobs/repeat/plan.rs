@@ -1,13 +1,17 @@
 //! When one job needs the next call.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
+use futures_util::future::select;
 use tokio::time::sleep;
 
 use super::missed::Missed;
 use crate::error::LockError;
-use crate::jobs::reports::{JobReport, Pause};
+use crate::jobs::reports::{JobId, JobReport, Pause};
+use crate::jobs::rerun;
 use crate::key::LockKey;
 use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, Kept};
@@ -29,7 +33,23 @@ pub(super) enum Wake {
 }
 
 impl Wake {
-    pub(super) async fn wait(self, manager: Arc<ManagerInner>) {
+    /// A job with `cron` also wakes for another request of an operator than this one.
+    pub(super) fn wait(self, report: JobReport, request: Option<u32>) -> impl Future<Output = ()> {
+        let (manager, options) = (report.manager, report.options);
+        let key = options.cron.is_some().then(|| options.first_key());
+        async move {
+            let planned = pin!(self.planned(&manager));
+            let Some(key) = key else {
+                return planned.await;
+            };
+            let requested = manager
+                .reruns
+                .until_requested(&manager.quorum, &key, request);
+            select(planned, pin!(requested)).await;
+        }
+    }
+
+    async fn planned(self, manager: &ManagerInner) {
         match self {
             Self::Due(time) => manager.quorum.wall_clock.sleep_until(time).await,
             Self::At(at) => sleep(at.saturating_duration_since(manager.quorum.runtime.now())).await,
@@ -54,10 +74,13 @@ pub(super) struct Plan {
     missed: Missed,
     backoff: Backoff,
     is_announced: bool,
+    manager: Arc<ManagerInner>,
+    /// The last request of an operator that was known before a call.
+    pub(super) request: Option<u32>,
 }
 
 impl Plan {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(manager: &Arc<ManagerInner>) -> Self {
         Self {
             pause: None,
             unreached: 0,
@@ -65,6 +88,35 @@ impl Plan {
             missed: Missed::default(),
             backoff: backoff(),
             is_announced: false,
+            manager: Arc::clone(manager),
+            request: None,
+        }
+    }
+
+    /// A new request of an operator gives the job all its attempts again.
+    pub(super) fn before_call(&mut self, (key, name): &JobId) {
+        if let Some(request) = self.manager.reruns.of(key)
+            && self.request.replace(request.id) != Some(request.id)
+        {
+            tracing::info!(name, "an operator has asked for a run");
+            (self.pause, self.failures) = (None, None);
+        }
+    }
+
+    /// A request ends with a success, or at the next due time.
+    fn end_request(&self, report: &JobReport) {
+        let key = report.options.first_key();
+        let (Some(Schedule::Cron(window)), Some(request)) =
+            (report.options.schedule, report.manager.reruns.of(&key))
+        else {
+            return;
+        };
+        let is_done = match &report.acquired {
+            Ok((lease, _)) => lease.has_succeeded(),
+            Err(refusal) => matches!(refusal, NotAcquired::Done(_)),
+        };
+        if self.request == Some(request.id) && (is_done || request.asked < window.due) {
+            rerun::remove(&report.manager, key, request.id);
         }
     }
 
@@ -76,6 +128,7 @@ impl Plan {
         failure: Option<&str>,
     ) -> Wake {
         let wake = self.next_call(report, attempts, failure).await;
+        self.end_request(report);
         self.announce(report, wake.as_ref());
         if wake.is_some() {
             self.backoff = backoff();
@@ -94,6 +147,8 @@ impl Plan {
         let is_running = self.missed.check(report).await.ok()?;
         let clock = &report.manager.quorum.wall_clock;
         Some(match (&report.acquired, schedule) {
+            // Another replica runs the job without Redis, so no node reports its end.
+            (Ok((lease, _)), _) if lease.found_rows_busy.load(Ordering::Acquire) => return None,
             (Ok((lease, _)), _) if !lease.has_succeeded() => {
                 let inner = lease.inner_jobs.unfinished();
                 let inner =

@@ -330,6 +330,16 @@ impl Node for MemoryNode {
         })
     }
 
+    fn put(
+        self: Arc<Self>,
+        key: Arc<str>,
+        text: Arc<[u8]>,
+        life: Duration,
+        _: Deadline,
+    ) -> Pending<()> {
+        self.answer(|state| state.locks.set(&key, LockOwner(text.as_ref().into()), life))
+    }
+
     fn force_release(
         self: Arc<Self>,
         request: Arc<ForceReleaseRequest>,

@@ -14,6 +14,12 @@ pub(crate) const VOTES: &str = "lock-runtime:votes";
 /// After the prefix: `check` uses this key to test permissions. Nothing is stored there.
 pub(crate) const PROBE: &str = "lock-runtime:check";
 
+/// After the prefix: the requests of operators to run jobs now.
+pub(crate) const RERUNS: &str = "lock-runtime:reruns-v1";
+
+/// After the prefix: the lock of a process that changes them.
+pub(crate) const RERUNS_LOCK: &str = "lock-runtime:reruns-lock";
+
 const FENCE: &str = ":fence";
 
 const WAITING: &str = ":lock-waits";
@@ -29,7 +35,7 @@ const PERMIT: &str = ":lock-permit:";
 /// Why this key cannot be a lock, if nodes store something else there. This is checked for every lock, so it is quick.
 pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
     let is = |suffix| key.contains(suffix) && is_sibling(&[prefix, key].concat(), suffix);
-    if key == VOTES {
+    if [VOTES, RERUNS, RERUNS_LOCK].contains(&key) {
         Some("the lock nodes use it themselves; use another key")
     } else if key == PROBE {
         Some("`check` uses it to test permissions; use another key")

@@ -357,6 +357,23 @@ impl Node for RedisNode {
         Box::pin(async move { Ok(inspect::lock(&self.servers, &key, deadline).await?.holder) })
     }
 
+    fn put(
+        self: Arc<Self>,
+        key: Arc<str>,
+        text: Arc<[u8]>,
+        life: Duration,
+        deadline: Deadline,
+    ) -> Pending<()> {
+        Box::pin(async move {
+            let mut command = redis::pipe();
+            command.cmd("SET").arg(&*key).arg(&*text);
+            command.arg("PX").arg(whole_millis(life));
+            let mut route = self.servers.route(&key, true);
+            let (_, answers) = route.send(&command, deadline).await?;
+            answers.into_iter().try_for_each(|answer| answer.map(drop))
+        })
+    }
+
     fn force_release(
         self: Arc<Self>,
         request: Arc<ForceReleaseRequest>,

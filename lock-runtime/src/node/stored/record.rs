@@ -2,7 +2,7 @@
 //! the next caller knows that the job is done.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::error::LastRun;
 
@@ -53,6 +53,8 @@ pub(crate) struct Record {
     pub(crate) after_success: Duration,
     /// The period. Zero for `tick`.
     pub(crate) every: Duration,
+    /// With `cron`: the next due time, in milliseconds since 1970. Otherwise zero.
+    pub(crate) next_due: u64,
     /// The owner of the lock during the run. Empty if an operator has cleared the record.
     pub(crate) owner: LockOwner,
 }
@@ -117,13 +119,18 @@ pub(crate) fn latest<'a>(
 
 impl From<&KeptRecord> for LastRun {
     fn from(kept: &KeptRecord) -> Self {
-        let Record { every, .. } = *kept.record;
+        let Record {
+            every, next_due, ..
+        } = *kept.record;
         let counts_for = every.saturating_sub(every / EARLY_DIVISOR);
         Self {
             age: kept.since_success(),
             owner: kept.record.owner.clone(),
             tick: kept.record.order.tick,
             due_in: (!every.is_zero()).then(|| kept.until(counts_for)),
+            next_due: UNIX_EPOCH
+                .checked_add(Duration::from_millis(next_due))
+                .filter(|_| next_due > 0),
         }
     }
 }
@@ -199,8 +206,10 @@ impl Record {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let [begin, success, every] =
             [self.after_begin, self.after_success, self.every].map(millis);
-        let mut text =
-            format!("{cleared:020}{tick:020}{token:020} {begin} {success} {every} ").into_bytes();
+        let mut text = format!("{cleared:020}{tick:020}{token:020}");
+        // All readers ignore further digits after the three numbers.
+        text.extend((self.next_due > 0).then(|| format!("{:020}", self.next_due)));
+        let mut text = format!("{text} {begin} {success} {every} ").into_bytes();
         text.extend_from_slice(&self.owner.0);
         text
     }
@@ -225,6 +234,7 @@ impl Record {
                 tick: order.next()??,
                 token: order.next()?.filter(|token| *token < TOKEN_LIMIT)?,
             },
+            next_due: order.next().flatten().unwrap_or(0),
             after_begin: time()?,
             after_success: time()?,
             every: time()?,
@@ -240,6 +250,7 @@ mod tests {
     #[test]
     fn a_record_is_read_as_it_was_written() {
         let record = Record {
+            next_due: 0,
             order: Order {
                 cleared: 1,
                 tick: u64::MAX,
@@ -286,6 +297,7 @@ mod tests {
     fn text_has_the_order_of_the_numbers() {
         let text = |cleared, tick, token| {
             let record = Record {
+                next_due: 0,
                 order: Order {
                     cleared,
                     tick,

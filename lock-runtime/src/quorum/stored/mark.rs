@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::Found;
 use crate::error::{LockError, Vote};
 use crate::key::LockKey;
-use crate::node::{Action, Answer, NodeCommand, Ownership};
+use crate::node::{Action, Answer, NodeCommand, Ownership, TOKEN_LIMIT};
 use crate::quorum::replies::{Count, Inbox, Reply, count};
 use crate::quorum::rules::votes::majority;
 use crate::quorum::{Grant, Quorum};
@@ -38,17 +38,29 @@ pub(crate) struct Marks {
 impl Grant {
     /// `None`: the lock has no fencing token.
     pub(crate) fn marks(&self) -> Option<Marks> {
-        Some(Marks {
+        Some(self.marks_as(Arc::clone(&self.owner), self.token()?))
+    }
+
+    /// All marks of its key, for a function whose own mark is in the table. The owner has no lock, so it can store none.
+    pub(crate) fn earlier_marks(&self) -> Option<Marks> {
+        let token = self.quorum.tokens.fresh(None).ok()?;
+        let stranger = Ownership::new(Arc::clone(&self.owner.key), token);
+        Some(self.marks_as(stranger, TOKEN_LIMIT))
+    }
+
+    fn marks_as(&self, owner: Arc<Ownership>, token: u64) -> Marks {
+        Marks {
             quorum: Arc::clone(&self.quorum),
             key: self.key.clone(),
-            owner: Arc::clone(&self.owner),
+            owner,
             ttl: self.ttl,
-            token: self.token()?,
-            cleared: match self.found {
-                Found::Room { cleared, .. } => cleared,
+            token,
+            cleared: match &self.found {
+                Found::Room { cleared, .. } => *cleared,
+                Found::Result(clearing) => clearing.token,
                 _ => 0,
             },
-        })
+        }
     }
 }
 
@@ -81,20 +93,53 @@ impl Marks {
                 age,
             }),
             None if is_stored(replies) => Ok(()),
-            None => Err(self.not_stored(replies)),
+            None => Err(self.failed(replies, NOT_STORED)),
         })?;
         check_lease()?;
         unconfirmed.0 = None;
         Ok(())
     }
 
+    /// The age of a mark, if there is one. A mark that counts is on a majority, so each majority of answers has it.
+    pub(crate) async fn look(&self) -> Result<Option<Duration>, LockError> {
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
+            has_majority(replies) || doubt(replies).is_some()
+        });
+        let (token, cleared, life) = (self.token, self.cleared, self.ttl);
+        self.send(
+            &inbox,
+            Action::Mark {
+                token,
+                cleared,
+                life,
+            },
+        );
+        inbox.enough().await;
+        inbox.read(|replies| match doubt(replies) {
+            None if !has_majority(replies) => Err(self.failed(replies, NOT_ASKED)),
+            age => Ok(age),
+        })
+    }
+
+    /// Deletes the mark of this holder. It waits for all nodes, because one node with the mark is enough for doubt.
+    pub(crate) async fn withdraw(self, life: Duration) -> Result<(), LockError> {
+        self.clone().take_back(life);
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |_| false);
+        self.send(&inbox, Action::Unmark(self.token..=self.token));
+        inbox.all().await;
+        inbox.read(|replies| match replies {
+            _ if has_majority(replies) => Ok(()),
+            _ => Err(self.failed(replies, NOT_DELETED)),
+        })
+    }
+
     /// The key has a result or a clearing, so the marks of this holder and of earlier ones end. Returns whether a majority has
     /// confirmed that. A mark that stays only causes doubt.
     pub(crate) async fn delete(self) -> bool {
-        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), is_deleted);
+        let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), has_majority);
         self.send(&inbox, Action::Unmark(0..=self.token));
         inbox.enough().await;
-        inbox.read(is_deleted)
+        inbox.read(has_majority)
     }
 
     fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action) {
@@ -102,7 +147,7 @@ impl Marks {
         inbox.send(&self.quorum.nodes, &request, |_, _| true);
     }
 
-    fn not_stored(&self, replies: &[Reply]) -> LockError {
+    fn failed(&self, replies: &[Reply], reason: &str) -> LockError {
         let votes = self
             .quorum
             .votes(replies, |_, reply| match reply.as_ref()? {
@@ -110,10 +155,14 @@ impl Marks {
                 Ok(_) => Some(Vote::NotOurs),
                 Err(error) => Some(Vote::from(error)),
             });
-        let reason = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
         LockError::no_quorum(&self.key, reason, votes)
     }
 }
+
+const NOT_STORED: &str = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
+const NOT_ASKED: &str =
+    "did not pass its point of no return, because too few lock nodes have answered; try again";
+const NOT_DELETED: &str = "may stay in doubt, because too few lock nodes have deleted its mark";
 
 fn is_stored(replies: &[Reply]) -> bool {
     count(replies, |answer| {
@@ -121,7 +170,7 @@ fn is_stored(replies: &[Reply]) -> bool {
     }) >= majority(replies.len())
 }
 
-fn is_deleted(replies: &[Reply]) -> bool {
+fn has_majority(replies: &[Reply]) -> bool {
     count(replies, Result::is_ok) >= majority(replies.len())
 }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod mark;
 pub(super) mod record;
+pub(crate) mod reruns;
 pub(super) mod reserved_memory;
 pub(super) mod result;
 

@@ -190,6 +190,10 @@ impl Schedule {
                 Self::Every(every) => every,
                 Self::Tick(_) | Self::Cron(_) => Duration::ZERO,
             },
+            next_due: match self {
+                Self::Cron(window) => Tick::from(window.next).number.unwrap_or(0),
+                Self::Every(_) | Self::Tick(_) => 0,
+            },
             owner,
         }
     }
@@ -279,6 +283,7 @@ impl Record {
             after_begin: life,
             after_success: life,
             every: Duration::ZERO,
+            next_due: 0,
             owner: LockOwner(Box::default()),
         }
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::catalogue::{
     ACQUISITIONS, CANCELLATIONS, HANDOVERS, HOLD, HOLD_RATIO, LAST_SUCCESS, LEADER_FAILURES,
     LEADERS, LOSSES, OVERDUE, PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, TRANSACTIONS, WAIT,
-    WAITERS,
+    WAITERS, WITHOUT_REDIS,
 };
 use super::{ByLabel, METADATA, count, introduce, observe, set};
 use crate::telemetry::{
@@ -73,6 +73,7 @@ struct Series {
     /// Only functions with `remember` have these.
     results: OnceLock<ByLabel>,
     transactions: OnceLock<ByLabel>,
+    without_redis: OnceLock<Arc<Key>>,
     cancellations: ByLabel,
     releases_failed: Arc<Key>,
     waiters: Arc<Key>,
@@ -114,6 +115,7 @@ impl CallMetrics {
             cancellations: ByLabel::new(CANCELLATIONS, &label, "outcome", Cancellation::LABELS),
             results: OnceLock::new(),
             transactions: OnceLock::new(),
+            without_redis: OnceLock::new(),
             releases_failed: key(RELEASES_FAILED),
             waiters: key(WAITERS),
             handovers: key(HANDOVERS),
@@ -180,6 +182,22 @@ impl CallMetrics {
             TRANSACTIONS,
             TransactionOutcome::LABELS,
         );
+    }
+
+    /// A function with `redis = optional` is called.
+    pub(crate) fn redis_is_optional(&self) {
+        if self.0.without_redis.get().is_none() {
+            count(
+                self.0.without_redis.get_or_init(|| self.key(WITHOUT_REDIS)),
+                0,
+            );
+        }
+    }
+
+    pub(crate) fn without_redis(&self) {
+        if let Some(key) = self.0.without_redis.get() {
+            count(key, 1);
+        }
     }
 
     fn begin_once(

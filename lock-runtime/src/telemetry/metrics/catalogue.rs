@@ -10,6 +10,7 @@ pub(super) const RENEWALS: &str = "lock_renewals_total";
 pub(super) const CANCELLATIONS: &str = "lock_cancellations_total";
 pub(super) const RESULTS: &str = "lock_results_total";
 pub(super) const TRANSACTIONS: &str = "lock_transactions_total";
+pub(super) const WITHOUT_REDIS: &str = "lock_calls_without_redis_total";
 pub(super) const LOSSES: &str = "lock_losses_total";
 pub(super) const RELEASES_FAILED: &str = "lock_releases_failed_total";
 pub(super) const WAITERS: &str = "lock_waiters";
@@ -43,6 +44,10 @@ pub(super) fn describe() {
             "Calls with remember, by what happened to their result",
         ),
         (TRANSACTIONS, "Calls with a transaction, by outcome"),
+        (
+            WITHOUT_REDIS,
+            "Calls that continued without a lock in Redis",
+        ),
         (LEADER_FAILURES, "Failed tasks of a leader with restart"),
         (HANDOVERS, "Locks handed over within the process"),
         (

@@ -21,6 +21,7 @@ async fn counted(metric: &str, outcome: &str) {
 
 pub(super) async fn cause_every_outcome() {
     results().await;
+    without_redis().await;
     let in_doubt = request(&LockManager::in_memory(), "k")
         .remember(HOUR)
         .run(|lease| async move {
@@ -79,4 +80,22 @@ async fn results() {
     counted("lock_results_total", "nodes_full").await;
     server.set_config("maxmemory", "0");
     pay("e", 1.0, &|| server.kill(), "unconfirmed").await;
+}
+
+async fn without_redis() {
+    let db = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+    let db = db.connect("sqlite::memory:").await.unwrap();
+    lock_runtime::transaction::create_table(&db).await.unwrap();
+    for (locks, expected) in [
+        (LockManager::in_memory(), 0),
+        (LockManager::unavailable(), 1),
+    ] {
+        let lock = request(&locks, "k").name("optional").redis_is_optional();
+        let call = lock
+            .transaction(&db)
+            .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
+        call.await.unwrap().unwrap();
+        let counted = counter("lock_calls_without_redis_total", &[("name", "optional")]);
+        assert_eq!(counted, Some(expected));
+    }
 }

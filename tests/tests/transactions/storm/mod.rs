@@ -1,4 +1,7 @@
 //! Three services and one Redis book a thousand payments, while the services, Redis and PostgreSQL fail.
+//! The third service has `redis = optional`.
+
+mod outage;
 
 use crate::released::released;
 use futures_util::future::join_all;
@@ -62,6 +65,7 @@ impl Storm {
             .env("LISTEN", self.ports[service].address().to_string())
             .env("DATABASE_URL", &self.database)
             .env("LOCK_NODES", self.redis.url())
+            .envs((service == 2).then_some(("OPTIONAL", "1")))
             .envs((self.setup == Setup::Pooler).then_some(("POOLER", "yes")));
         let mut process = Peer::start(command);
         process.expect("listening").await;

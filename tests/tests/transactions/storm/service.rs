@@ -1,4 +1,5 @@
 //! A service that books each payment on one of ten accounts. With `POOLER`, it prepares no statements.
+//! With `OPTIONAL`, which is the TTL in seconds, it has `redis = optional`.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -6,6 +7,7 @@ use axum::{Router, routing::post};
 use lock_runtime::transaction::{create_table, unprepared};
 use lock_runtime::{LockError, LockManager, distributed_lock, install};
 use sqlx::{PgConnection, PgPool};
+use std::time::Duration;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -31,11 +33,37 @@ async fn pay_behind_pooler(db: PgPool, account: i32, payment: i32) -> Result<i64
     book(tx, account, payment).await
 }
 
+#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", request = &payment,
+    database = db, transaction = tx, redis = optional, release = background)]
+async fn pay_without_redis(
+    db: PgPool,
+    account: i32,
+    payment: i32,
+    ttl: Duration,
+) -> Result<i64, Error> {
+    book(tx, account, payment).await
+}
+
+#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", request = &payment,
+    database = unprepared(&db), transaction = tx, redis = optional)]
+async fn pay_without_redis_behind_pooler(
+    db: PgPool,
+    account: i32,
+    payment: i32,
+    ttl: Duration,
+) -> Result<i64, Error> {
+    book(tx, account, payment).await
+}
+
 async fn handle(State(db): State<PgPool>, Path(payment): Path<i32>) -> (StatusCode, String) {
-    let paid = if std::env::var_os("POOLER").is_some() {
-        pay_behind_pooler(db, payment % 10, payment).await
-    } else {
-        pay(db, payment % 10, payment).await
+    let ttl = std::env::var("OPTIONAL").ok();
+    let ttl = ttl.map(|seconds| Duration::from_secs(seconds.parse().expect("a number")));
+    let account = payment % 10;
+    let paid = match (ttl, std::env::var_os("POOLER").is_some()) {
+        (None, false) => pay(db, account, payment).await,
+        (None, true) => pay_behind_pooler(db, account, payment).await,
+        (Some(ttl), false) => pay_without_redis(db, account, payment, ttl).await,
+        (Some(ttl), true) => pay_without_redis_behind_pooler(db, account, payment, ttl).await,
     };
     match paid {
         Ok(id) => (StatusCode::OK, id.to_string()),

@@ -62,6 +62,7 @@ fn record() -> impl Strategy<Value = Record> {
     });
     (order, hours(), hours(), hours(), vec(any::<u8>(), 0..4)).prop_map(
         |(order, after_begin, after_success, every, owner)| Record {
+            next_due: 0,
             order,
             after_begin,
             after_success,

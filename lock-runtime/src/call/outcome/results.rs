@@ -1,0 +1,79 @@
+//! The outcome of `database` without `transaction`: the result and the mark are in the table, and the body has no connection.
+
+use std::sync::Arc;
+
+use super::table::while_held;
+use super::{Json, NotRun, Outcome, Store, Success, log_missing_value};
+use crate::database::results::Results;
+use crate::database::{Database, SharedDatabase};
+use crate::error::{LockError, Redacted};
+use crate::lease::LeaseInner;
+use crate::options::Storage;
+use crate::telemetry::{CALL_LINES, ResultOutcome};
+
+/// The argument `database`.
+#[derive(Debug)]
+pub struct ResultsIn<D>(D);
+
+/// The outcome of a call whose result is in this database.
+pub fn results_in<D: SharedDatabase>(database: &D) -> ResultsIn<D::Shared> {
+    ResultsIn(database.share())
+}
+
+/// The row of a call that has no result yet.
+#[expect(missing_debug_implementations, reason = "it has no name outside")]
+pub struct OpenRow<D>(Arc<Results<D>>);
+
+impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
+    const STORAGE: Storage = Storage::Table;
+
+    type Open = (OpenRow<D>, ());
+
+    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+        // A call that waits for its lock needs no room for this.
+        Box::pin(async move {
+            let results = Arc::new(Results::new(self.0, lease));
+            let found = while_held(lease, results.look()).await;
+            if let Some(result) = found.map_err(NotRun::Error)? {
+                return Err(NotRun::Stored(result.into()));
+            }
+            lease.keep_marks_in(results.clone());
+            Ok((OpenRow(results), ()))
+        })
+    }
+}
+
+impl<D: Database + Send + 'static> Store for OpenRow<D> {
+    const COMMITS: bool = true;
+
+    /// The work is done in any case, so a failure is only logged and counted.
+    async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
+        log_missing_value(lease, json.as_ref());
+        let json = json.unwrap_or_else(|| Err("it has no value".into()));
+        let (outcome, success, reason) = match self.0.store(&json).await {
+            Ok(None) if json.is_ok() => (ResultOutcome::Fresh, Success::Committed, None),
+            Ok(None) => (ResultOutcome::WithoutValue, Success::Committed, None),
+            Ok(Some(first)) => {
+                let reason = "another run has stored its result first".to_owned();
+                let success = Success::Superseded(first);
+                (ResultOutcome::Superseded, success, Some(reason))
+            }
+            Err(error) => {
+                lease.quorum.counters.results_unconfirmed.add();
+                let reason = format!("the function may run again: {}", Redacted(&error));
+                let success = Success::Unconfirmed;
+                (ResultOutcome::Unconfirmed, success, Some(reason))
+            }
+        };
+        lease.metrics.result(outcome);
+        let name = lease.options.name;
+        if let Some(reason) = reason
+            && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
+        {
+            tracing::error!(name, reason, left_out, "result not stored");
+        }
+        Ok(success)
+    }
+
+    async fn undo(self, _: &LeaseInner) {}
+}

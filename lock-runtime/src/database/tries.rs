@@ -1,0 +1,114 @@
+//! Takes a connection and sends the first statements of a transaction, until they succeed or the time is over.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use super::failure::{Cause, Step, explain, lacks_policy};
+use super::limits::{Limits, answered, in_two_waits, no_answer, pause, within};
+use super::statements::LACKS_POLICY;
+use super::{Database, DatabaseError, Dialect, Session};
+use crate::error::LockError;
+use crate::key::LockKey;
+use crate::util::time::Backoff;
+
+/// The database gives up on a locked row first, so that its answer shows the difference to an outage.
+const TIME_TO_ANSWER: Duration = Duration::from_secs(2);
+
+/// The pauses between two tries, in which other callers can use the connection.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+
+/// If the rows are the lock, it is normal to wait for them, and later callers overtake one that pauses.
+const LONGEST_PAUSE_FOR_LOCK: Duration = Duration::from_millis(20);
+
+/// Each wait for a connection in this process has a clone. With many of them, a call is probably queued in its pool.
+static WAITS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+const MANY_WAITS: usize = 64;
+
+/// Statements that can be repeated, because they have no effect before a later commit.
+pub(super) trait Opening: Sync {
+    type Found: Send;
+
+    fn once(
+        &self,
+        session: &mut impl Session,
+    ) -> impl Future<Output = Result<Self::Found, DatabaseError>> + Send;
+}
+
+/// `key` is for the error.
+pub(super) async fn open<D: Database, O: Opening>(
+    database: &D,
+    limits: Limits<'_>,
+    key: &LockKey,
+    opening: &O,
+) -> Result<(D::Session, O::Found), LockError> {
+    let Limits {
+        quorum, patience, ..
+    } = limits;
+    let began = quorum.runtime.now();
+    let failed = |error| explain(key.clone(), Step::Begin, &error);
+    let longest = limits.busy_after.map(|_| LONGEST_PAUSE_FOR_LOCK);
+    let mut backoff = Backoff::new(PAUSE.0, longest.unwrap_or(PAUSE.1));
+    loop {
+        let limit = patience.saturating_sub(quorum.runtime.since(began)) + TIME_TO_ANSWER;
+        let connect = |time| within(quorum, time, database.connect());
+        let counted = Arc::clone(&WAITS);
+        let session = in_two_waits(limit, Arc::strong_count(&counted) > MANY_WAITS, connect).await;
+        drop(counted);
+        let session = session.unwrap_or_else(|| Err(no_answer(limit)));
+        let mut session = session.map_err(failed)?;
+
+        let connected = quorum.runtime.now();
+        let limit = TIME_TO_ANSWER
+            + match session.dialect() {
+                Dialect::Postgres => patience.min(limits.step()),
+                // It waits for its own busy timeout.
+                Dialect::Sqlite => patience,
+            };
+        let error = match within(quorum, limit, opening.once(&mut session)).await {
+            Some(Ok(found)) => return Ok((session, found)),
+            Some(Err(error)) => error,
+            None => {
+                session.discard();
+                no_answer(limit)
+            }
+        };
+        let cause = Cause::of(&error);
+        let may_repeat = match cause {
+            Cause::Contention | Cause::Locked | Cause::Aborted => true,
+            // The database ends a claim whose future is not polled for so long.
+            Cause::Down => quorum.runtime.since(connected) >= limits.ttl,
+            Cause::ReadOnly => {
+                session.discard();
+                false
+            }
+            Cause::NoPermission if has_row_security(limits, &mut session).await => {
+                return Err(lacks_policy(key.clone(), &error));
+            }
+            _ => false,
+        };
+        drop(session);
+        let waited = quorum.runtime.since(began);
+        let left = patience.saturating_sub(waited);
+        let is_busy = |wait| match cause {
+            Cause::Locked => waited >= wait || left.is_zero(),
+            // The holder has committed after the snapshot of this try, so the next try may find the rows free.
+            Cause::Contention => left.is_zero(),
+            _ => false,
+        };
+        if limits.busy_after.is_some_and(is_busy) {
+            return Err(LockError::busy(key, limits.ttl, Vec::new()).with_elapsed(waited));
+        }
+        if !may_repeat || left.is_zero() {
+            return Err(failed(error));
+        }
+        pause(quorum, backoff.next().min(left)).await;
+    }
+}
+
+async fn has_row_security(limits: Limits<'_>, session: &mut impl Session) -> bool {
+    let found = limits.limited(async {
+        session.rollback().await?;
+        session.query(LACKS_POLICY, &[]).await
+    });
+    matches!(answered(found.await, session), Ok(Some(_)))
+}

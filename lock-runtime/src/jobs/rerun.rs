@@ -1,0 +1,78 @@
+//! An operator asks for a run of a job with `cron`. The request opens the window of its last due time again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::error::LockError;
+use crate::key::LockKey;
+use crate::manager::{CHANGED_HERE, LockManager, ManagerInner};
+use crate::quorum::Window;
+use crate::quorum::reruns::{LIFE, Rerun, Reruns};
+use crate::util::time::random;
+use crate::util::wall_clock::after;
+
+impl LockManager {
+    /// Asks for a run of a job with `cron`, for its last due time, even after `catch_up`. For operators. It clears nothing.
+    ///
+    /// Within a minute, one replica with [`repeat`](Self::repeat) runs the job, with its usual attempts. The request ends with a
+    /// success, at the next due time, or after an hour. [`inspect`](Self::inspect) shows it. Dropping the future does not stop this.
+    ///
+    /// # Errors
+    ///
+    /// - [`AlreadyDone`](LockError::AlreadyDone) if the last due time has succeeded. To repeat it, [clear](Self::clear_last_run) that run first.
+    /// - [`InvalidCall`](LockError::InvalidCall) if the last run shows that the job has no `cron`.
+    /// - [`NoQuorum`](LockError::NoQuorum) if too few nodes answered.
+    /// - [`Overloaded`](LockError::Overloaded) if 256 jobs have a request.
+    pub async fn request_run(&self, key: impl Into<LockKey>) -> Result<(), LockError> {
+        let (lock, quorum) = (self.inspect(key).await?, &self.inner.quorum);
+        let (key, now) = (lock.key, quorum.wall_clock.now());
+        match lock.last_run {
+            Some(run) if run.due().is_none() => {
+                let reason = "only a job with `cron` has a due time to run; a job with `every` or `tick` runs at its next call";
+                return Err(LockError::invalid_call(&key, reason));
+            }
+            Some(run) if run.next_due.is_some_and(|next| now < next) => {
+                return Err(LockError::already_done(&key, run));
+            }
+            _ => {}
+        }
+        let (id, age) = (random().unwrap_or(0), Duration::ZERO);
+        let add = move |reruns: &mut Reruns, key| {
+            reruns.insert(key, Rerun { id, age });
+        };
+        let added = change(Arc::clone(&self.inner), key.clone(), add);
+        let added = quorum.runtime.run_to_end(added).await;
+        added.unwrap_or_else(|| Err(LockError::shutting_down(&key)))
+    }
+}
+
+/// Removes a request that has ended. If that fails, the request expires.
+pub(super) fn remove(manager: &Arc<ManagerInner>, key: LockKey, id: u32) {
+    let remove =
+        move |reruns: &mut Reruns, key| reruns.retain(|it, rerun| (it, rerun.id) != (&key, id));
+    let removed = change(Arc::clone(manager), key, remove);
+    manager.quorum.runtime.spawn(async { drop(removed.await) });
+}
+
+async fn change(
+    manager: Arc<ManagerInner>,
+    key: LockKey,
+    change: impl FnOnce(&mut Reruns, LockKey),
+) -> Result<(), LockError> {
+    let change = |reruns: &mut _| change(reruns, key.clone());
+    let quorum = &manager.quorum;
+    let reruns = quorum.change_reruns(&key, manager.max_ttl, change).await?;
+    manager.reruns.update(quorum, reruns);
+    CHANGED_HERE.send_replace(());
+    Ok(())
+}
+
+/// The window stays open for as long as a request from within its period lasts.
+pub(super) fn extend(window: &mut Window, manager: &ManagerInner, key: &LockKey) {
+    if let Some(request) = manager.reruns.of(key)
+        && window.due <= request.asked
+    {
+        let ends = after(request.asked, LIFE).min(window.next);
+        window.closes = window.closes.max(ends);
+    }
+}

@@ -1,0 +1,206 @@
+//! `request_run`: an operator starts a job that has failed or was missed.
+
+use super::TTL;
+use super::pods::*;
+use lock_runtime::{LockError, LockManager};
+use tokio::spawn;
+
+fn nightly(locks: &LockManager) {
+    let job = locks.lock("job").ttl(TTL).cron("0 3 * * *").catch_up(HOUR);
+    spawn(locks.repeat(move || job.clone().run(|_| work())));
+}
+
+async fn is_requested(locks: &LockManager) -> bool {
+    let listed = locks
+        .list("j", 10)
+        .await
+        .unwrap()
+        .to_string()
+        .contains("run requested");
+    assert_eq!(
+        locks.inspect("job").await.unwrap().run_requested.is_some(),
+        listed
+    );
+    listed
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_replica_runs_a_failed_job_in_the_morning() {
+    PANICS.set(6);
+    let (_pods, operator) = (start(nightly), pod());
+    until("01 09:00").await;
+    assert_eq!((begun().len(), SUCCESSES.get()), (6, 0));
+    operator.request_run("job").await.unwrap();
+    assert!(is_requested(&operator).await);
+    until("01 09:01").await;
+    assert_eq!(begun(), ["01 09:00"]);
+    assert!(!is_requested(&operator).await);
+    let last_run = operator.inspect("job").await.unwrap().last_run.unwrap();
+    assert_eq!(
+        (last_run.due(), last_run.next_due),
+        (Some(time("01 03:00")), Some(time("02 03:00")))
+    );
+    assert!(
+        operator
+            .request_run("job")
+            .await
+            .unwrap_err()
+            .is_already_done()
+    );
+
+    operator.clear_last_run("job").await.unwrap();
+    start(nightly);
+    until("01 09:30").await;
+    assert_eq!(begun(), [""; 0], "the request has ended with its success");
+    operator.request_run("job").await.unwrap();
+    until("02 04:00").await;
+    assert_eq!(begun(), ["01 09:30", "02 03:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_has_the_usual_attempts_and_ends_after_an_hour() {
+    let operator = pod();
+    until("01 09:00").await;
+    operator.request_run("job").await.unwrap();
+    PANICS.set(100);
+    nightly(&pod());
+    until("01 10:01").await;
+    assert_eq!(begun(), ["01 09:00", "01 09:20", "01 09:40"]);
+    assert!(!is_requested(&operator).await);
+    nightly(&pod());
+    until("02 02:00").await;
+    assert_eq!(begun(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_gives_new_attempts_within_catch_up() {
+    PANICS.set(2);
+    let locks = LockManager::in_memory_at(time("01 00:00"));
+    let job = locks.lock("job").ttl(TTL).cron("0 3 * * *").catch_up(DAY);
+    spawn(
+        locks
+            .repeat(move || job.clone().run(|_| work()))
+            .attempts(1),
+    );
+    until("01 09:00").await;
+    locks.request_run("job").await.unwrap();
+    until("01 23:00").await;
+    assert_eq!(begun(), ["01 00:00", "01 03:00", "01 09:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_ends_at_the_next_due_time() {
+    let operator = pod();
+    until("01 02:50").await;
+    PANICS.set(100);
+    let job = pod()
+        .lock("job")
+        .ttl(TTL)
+        .cron("0 3 * * *")
+        .catch_up(MINUTE);
+    spawn(
+        pod()
+            .repeat(move || job.clone().run(|_| work()))
+            .attempts(1),
+    );
+    operator.request_run("job").await.unwrap();
+    until("01 03:02").await;
+    assert!(!is_requested(&operator).await);
+    until("01 05:00").await;
+    assert_eq!(begun(), ["01 02:50", "01 03:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_are_bounded_and_only_for_cron() {
+    let locks = pod();
+    let requests = (0..256).map(|job| locks.request_run(format!("job:{job}")));
+    futures_util::future::try_join_all(requests).await.unwrap();
+    assert_eq!(locks.list("job:", 1000).await.unwrap().locks.len(), 256);
+    assert!(
+        locks
+            .list("lock-runtime", 1000)
+            .await
+            .unwrap()
+            .locks
+            .is_empty()
+    );
+    assert!(matches!(
+        locks.request_run("job").await,
+        Err(LockError::Overloaded { .. })
+    ));
+    locks
+        .lock("job")
+        .ttl(TTL)
+        .every(HOUR)
+        .run(|_| work())
+        .await
+        .unwrap();
+    assert!(matches!(
+        locks.request_run("job").await,
+        Err(LockError::InvalidCall { .. })
+    ));
+    assert!(
+        LockManager::unavailable()
+            .request_run("job")
+            .await
+            .unwrap_err()
+            .is_outage()
+    );
+}
+
+mod heavy {
+    use super::*;
+    use lock_tests::{DEADLINE, Fleet, eventually, logs};
+
+    #[tokio::test]
+    async fn a_replica_that_is_idle_finds_the_request_of_another_process() {
+        logs::capture();
+        let fleet = Fleet::start(3);
+        let replica = fleet
+            .builder()
+            .node_timeout(5 * SECOND)
+            .wall_clock(|| time("01 09:00"));
+        nightly(&replica.build().unwrap());
+        let has_asked = || !logged("job scheduled").is_empty();
+        eventually(DEADLINE, "the job is idle", has_asked).await;
+        let operator = fleet.patient_manager().await;
+        fleet.servers()[0].kill();
+        operator.request_run("job").await.unwrap();
+        eventually(MINUTE, "the job runs", || SUCCESSES.get() == 1).await;
+    }
+
+    #[tokio::test]
+    async fn a_thousand_idle_jobs_share_one_question() {
+        logs::capture();
+        let fleet = Fleet::start(1);
+        let locks = fleet
+            .builder()
+            .node_timeout(5 * SECOND)
+            .wall_clock(|| time("01 09:00"));
+        let (locks, server) = (locks.build().unwrap(), &fleet.servers()[0]);
+        for job in 0..1000 {
+            let job = locks.lock(format!("job:{job}")).ttl(TTL).cron("0 3 * * *");
+            spawn(locks.repeat(move || job.clone().run(|_| work())));
+        }
+        eventually(6 * DEADLINE, "all jobs are idle", || {
+            logged("job scheduled").len() == 1000
+        })
+        .await;
+        server.reset_command_stats();
+        let began = std::time::Instant::now();
+        let commands = || {
+            let stats = server.command_stats().into_iter();
+            let own = ["ping", "info", "config", "hello", "auth", "client"];
+            stats
+                .filter(|(name, _)| !own.iter().any(|own| name.starts_with(own)))
+                .map(|(_, calls)| calls)
+                .sum::<u64>()
+        };
+        eventually(10 * DEADLINE, "it asks twice", || commands() >= 4).await;
+        assert!(
+            commands() <= 2 + began.elapsed().as_secs() / 10,
+            "{:?}",
+            server.command_stats()
+        );
+    }
+}
