@@ -24,6 +24,7 @@ Examples:
 Environment:
   LOCK_NODES            The Redis servers, as URLs with commas between them. Required.
   LOCK_PREFIX           Is added to every key.
+  LOCK_DATABASE         The database with the receipts: postgres://… or sqlite:PATH.
   LOCK_HOLDER           The name of this process. Default: host name and process id.
   LOCK_MAX_TTL          The longest TTL. Default: 60s.
   LOCK_NODE_TIMEOUT_MS  How long a server may take to answer. Default: 250.";
@@ -69,7 +70,13 @@ enum Command {
         permit: Option<u16>,
     },
     /// Clear the last run of a job, so that the next call runs it again
-    Rerun(admin::Target),
+    Rerun {
+        #[command(flatten)]
+        target: admin::Target,
+        /// Clear nothing, but let a replica run a cron job that has failed or was missed, within a minute
+        #[arg(long)]
+        now: bool,
+    },
     /// Clear a result of `remember`, so that the next call runs again, even if it is a payment
     ClearResult(admin::Target),
     /// Report what makes locks unsafe or unavailable
@@ -93,6 +100,11 @@ fn execute() -> Result<(), Exit> {
     let change = |change, target| block_on(admin::change(&settings, change, target));
     match command {
         #[cfg(unix)]
+        Command::Run(_) if settings.database.is_some() => Err(Exit::new(
+            crate::exit::USAGE,
+            "run stores nothing in a database; remove --database",
+        )),
+        #[cfg(unix)]
         Command::Run(options) => run::main(&settings, *options),
         Command::List {
             start,
@@ -112,7 +124,8 @@ fn execute() -> Result<(), Exit> {
             };
             change(release, target)
         }
-        Command::Rerun(target) => change(Change::Rerun, target),
+        Command::Rerun { target, now: true } => change(Change::RunNow, target),
+        Command::Rerun { target, .. } => change(Change::Rerun, target),
         Command::ClearResult(target) => change(Change::ClearResult, target),
         Command::Check(format) => block_on(admin::check(&settings, format)),
         Command::Completions { shell } => {

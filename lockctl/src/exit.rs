@@ -108,7 +108,10 @@ impl From<clap::Error> for Exit {
         }
         let lines = text.trim_start_matches("error: ").lines().map(str::trim);
         let cause: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-        Self::new(USAGE, format!("{} (see --help)", cause.join(" ")))
+        let cause = cause.join(" ");
+        // A URL in the wrong place may have a password.
+        let hidden = cause.find("://").map(|at| format!("{}://…", &cause[..at]));
+        Self::new(USAGE, format!("{} (see --help)", hidden.unwrap_or(cause)))
     }
 }
 

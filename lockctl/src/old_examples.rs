@@ -30,6 +30,7 @@ struct Flags {
 impl Flags {
     fn settings(self) -> Settings {
         Settings {
+            database: None,
             prefix: self.prefix,
             max_ttl: self.max_ttl.map(Duration::from_secs),
         }

@@ -1,10 +1,13 @@
 //! The flags that replace an environment variable, and the manager that is built from both.
 
+use std::env::VarError;
 use std::time::Duration;
 
 use lock_runtime::{LockManager, LockManagerBuilder};
 
-use crate::exit::Exit;
+use crate::exit::{Exit, USAGE};
+
+pub(crate) const DATABASE: &str = "LOCK_DATABASE";
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Settings")]
@@ -18,6 +21,11 @@ pub(crate) struct Settings {
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     #[arg(help = "The max_ttl of all users of these servers [default: LOCK_MAX_TTL, or 60s]")]
     pub(crate) max_ttl: Option<Duration>,
+    #[arg(long, global = true, value_name = "URL")]
+    #[arg(
+        help = "The database with the receipts. Other users can see this flag, so prefer the variable [default: LOCK_DATABASE]"
+    )]
+    pub(crate) database: Option<String>,
 }
 
 impl Settings {
@@ -30,6 +38,19 @@ impl Settings {
             builder = builder.max_ttl(max_ttl);
         }
         Ok(builder.build()?)
+    }
+
+    /// The URL, which is a secret. Quotes and line ends around the variable are ignored.
+    pub(crate) fn database(&self) -> Result<Option<String>, Exit> {
+        let url = match std::env::var(DATABASE) {
+            _ if self.database.is_some() => return Ok(self.database.clone()),
+            Err(VarError::NotUnicode(_)) => {
+                return Err(Exit::new(USAGE, "LOCK_DATABASE is not UTF-8"));
+            }
+            url => url.unwrap_or_default(),
+        };
+        let url = url.trim_matches(|it: char| it.is_whitespace() || "\"'\u{feff}".contains(it));
+        Ok((!url.is_empty()).then(|| url.to_owned()))
     }
 
     pub(crate) fn prefix(&self) -> String {

@@ -34,6 +34,9 @@ spec:
             - name: OPERATOR_PASSWORD
               valueFrom:
                 secretKeyRef: {name: lock-redis, key: operator-password, optional: true}
+            - name: LOCK_DATABASE
+              valueFrom:
+                secretKeyRef: {name: lockctl-database, key: url, optional: true}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {cpu: "1", memory: 128Mi}

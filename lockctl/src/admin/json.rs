@@ -3,7 +3,7 @@
 use std::fmt::{Debug, Write};
 use std::time::Duration;
 
-use lock_runtime::{Inspection, Listing, LockOwner, LockStatus, Report};
+use lock_runtime::{Inspection, Listing, LockOwner, LockStatus, ReceiptKind, Report};
 use serde_json::{Value, json};
 
 const VERSION: u32 = 1;
@@ -78,6 +78,8 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             "tick": run.tick,
             "due_in_ms": run.due_in.map(millis),
         })),
+        "run_requested_ms": lock.run_requested.map(millis),
+        "receipt": lock.receipt.map(ReceiptKind::name),
         "result": lock.result.as_ref().map(|result| json!({
             "bytes": result.bytes,
             "expires_in_ms": millis(result.remaining),

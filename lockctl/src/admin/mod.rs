@@ -1,12 +1,18 @@
 //! The commands for operators.
 
 mod json;
+mod tools;
 
-use lock_runtime::{Inspection, LockManager, LockStatus};
+use lock_runtime::{Inspection, LockError, LockStatus};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, NOTHING_DONE, OUTAGE, PROBLEMS, USAGE, print, warn};
 use crate::settings::Settings;
+
+use tools::Tools;
+
+const NO_DATABASE: &str =
+    "no database was looked at; if the function has `database`, set LOCK_DATABASE or --database";
 
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Format {
@@ -43,11 +49,12 @@ pub(crate) enum Change {
         permit: Option<usize>,
     },
     Rerun,
+    RunNow,
     ClearResult,
 }
 
 pub(crate) async fn check(settings: &Settings, format: Format) -> Result<(), Exit> {
-    let report = settings.manager()?.check().await;
+    let report = Tools::new(settings)?.check().await;
     format.print(&report.to_string(), &json::report(&report))?;
     Exit::unless(report.is_safe(), PROBLEMS)
 }
@@ -58,7 +65,7 @@ pub(crate) async fn list(
     limit: usize,
     format: Format,
 ) -> Result<(), Exit> {
-    let (locks, prefix) = (settings.manager()?, settings.prefix());
+    let (locks, prefix) = (Tools::new(settings)?, settings.prefix());
     if prefix.is_empty() && start.is_empty() {
         return Err(Exit::new(
             USAGE,
@@ -66,6 +73,9 @@ pub(crate) async fn list(
         ));
     }
     let listing = locks.list(start, limit).await.map_err(|error| {
+        if !matches!(error, LockError::NoQuorum { .. }) {
+            return error.into();
+        }
         let votes: Vec<_> = error.votes().iter().map(ToString::to_string).collect();
         Exit::new(
             OUTAGE,
@@ -97,7 +107,8 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn inspect(settings: &Settings, key: &str, format: Format) -> Result<(), Exit> {
-    let lock = settings.manager()?.inspect(key).await?;
+    let tools = Tools::new(settings)?;
+    let lock = tools.inspect(key).await?;
     let output = Output::of(&lock, settings);
     format.print(&output.text, &output.value)?;
     let others = lock.permits.iter().map(|permit| &permit.status);
@@ -112,12 +123,16 @@ pub(crate) async fn change(
     change: Change,
     target: Target,
 ) -> Result<(), Exit> {
-    let locks = settings.manager()?;
+    let tools = Tools::new(settings)?;
     // The holder is unknown afterwards.
-    let lock = locks.inspect(&target.key).await?;
+    let lock = match change {
+        Change::Rerun | Change::ClearResult => tools.inspect(&target.key).await?,
+        // These must also work while the database is down.
+        Change::Release { .. } | Change::RunNow => tools.locks.inspect(&target.key).await?,
+    };
     let mut output = Output::of(&lock, settings);
     let result = if target.yes {
-        apply(&locks, change, &lock, &mut output).await
+        apply(&tools, change, &lock, &mut output).await
     } else {
         let key = target.key.escape_debug();
         Err(nothing_done(&match change {
@@ -125,11 +140,15 @@ pub(crate) async fn change(
                 format!("add --yes to take {} from its holder", taken(&lock, permit))
             }
             Change::Rerun => format!("add --yes to let the job {key} run again"),
+            Change::RunNow => format!("add --yes to ask for a run of the job {key}"),
             Change::ClearResult => format!("add --yes to clear the stored result of {key}"),
         }))
     };
     output.value["done"] = json!(result.is_ok());
     target.format.print(&output.text, &output.value)?;
+    if matches!(change, Change::Rerun | Change::ClearResult) && !tools.has_database() {
+        warn(NO_DATABASE);
+    }
     if matches!(change, Change::Release { permit: None, .. }) && !lock.permits.is_empty() {
         warn(&format!(
             "other permits of {} are in use, and stay so; to take one, add --permit {}",
@@ -151,14 +170,14 @@ fn taken(lock: &Inspection, permit: Option<usize>) -> String {
 }
 
 async fn apply(
-    locks: &LockManager,
+    tools: &Tools,
     change: Change,
     lock: &Inspection,
     output: &mut Output,
 ) -> Result<(), Exit> {
-    let key = lock.key.as_str().escape_debug();
+    let (locks, key) = (&tools.locks, lock.key.as_str().escape_debug());
     let require = |exists: bool, what: &str| {
-        if exists || lock.nodes.iter().any(|node| node.is_unreadable) {
+        if exists || lock.receipt.is_some() || lock.nodes.iter().any(|node| node.is_unreadable) {
             Ok(())
         } else if lock.status() == LockStatus::Unknown {
             Err(Exit::new(
@@ -166,10 +185,15 @@ async fn apply(
                 "nothing was done: too few nodes answered and have a vote",
             ))
         } else {
-            Err(nothing_done(&format!("{key} has no {what}")))
+            let place = if tools.has_database() {
+                ""
+            } else {
+                " in Redis"
+            };
+            Err(nothing_done(&format!("{key} has no {what}{place}")))
         }
     };
-    match change {
+    let only_in_database = match change {
         Change::Release {
             must_be_held,
             permit,
@@ -187,17 +211,23 @@ async fn apply(
             }
             return Exit::unless(forced.is_complete(), OUTAGE);
         }
+        Change::RunNow => return run_now(tools, lock, output).await,
         Change::Rerun => {
             require(lock.last_run.is_some(), "last run")?;
-            locks.clear_last_run(&lock.key).await?;
+            tools.clear_last_run(&lock.key).await?
         }
         Change::ClearResult => {
             require(
                 lock.result.is_some() || lock.doubt.is_some(),
                 "stored result",
             )?;
-            locks.clear_result(&lock.key).await?;
+            tools.clear_result(&lock.key).await?
         }
+    };
+    if only_in_database {
+        warn(
+            "only the database is cleared: Redis cannot tell whether the function still runs, and may have its own record",
+        );
     }
     // Clearing takes the lock, and slow nodes may not have its release yet.
     locks.shutdown(std::time::Duration::ZERO).await;
@@ -206,11 +236,39 @@ async fn apply(
         .as_ref()
         .is_some_and(|run| run.due().is_some());
     let limit = if has_due_time {
-        "; with cron, only within catch_up (--catch-up) after a due time"
+        "; with cron, only within catch_up (--catch-up) after a due time, or with `rerun --now`"
     } else {
         ""
     };
-    output.add(&format!("{key}: runs again at the next call{limit}\n"));
+    let unless = if tools.has_database() {
+        ""
+    } else {
+        ", unless a database has its receipt"
+    };
+    output.add(&format!(
+        "{key}: runs again at the next call{unless}{limit}\n"
+    ));
+    Ok(())
+}
+
+async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Result<(), Exit> {
+    let key = lock.key.as_str().escape_debug();
+    match tools.locks.request_run(&lock.key).await {
+        Err(LockError::AlreadyDone { last_run, .. }) => {
+            let fix = "to repeat it, use `rerun` without --now first";
+            return Err(nothing_done(&format!(
+                "{key} {last_run}, which is its last due time; {fix}"
+            )));
+        }
+        requested => requested?,
+    }
+    tools.locks.shutdown(std::time::Duration::ZERO).await;
+    if lock.last_run.is_none() {
+        warn(&format!(
+            "Redis knows no earlier run of {key}, so check the key and the prefix"
+        ));
+    }
+    output.add(&format!("{key}: a replica with `repeat` runs it within a minute, unless its last due time has succeeded\n"));
     Ok(())
 }
 

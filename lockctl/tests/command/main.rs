@@ -2,9 +2,12 @@
 #![cfg(test)]
 
 mod admin;
+#[cfg(all(feature = "database", feature = "tls"))]
+mod database;
 mod faults;
 mod list;
 mod permits;
+mod rerun;
 mod run;
 mod site;
 mod storm;

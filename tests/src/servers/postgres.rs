@@ -1,6 +1,7 @@
 //! A real PostgreSQL server, and a real `PgBouncer` in front of it.
 
 mod standby;
+mod tls;
 
 use crate::child::ChildProcess;
 use crate::wait::{DEADLINE, eventually_blocking};

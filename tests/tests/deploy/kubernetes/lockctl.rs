@@ -62,6 +62,11 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
     assert_eq!(checkout(1).await.expect("the lock is free"), 1);
     let held = locks.lock("order:1").ttl(DEADLINE).wait(DEADLINE).acquire();
     let _held = held.await.expect("the lock is free");
+    let job = locks.lock("cron:invoices").ttl(DEADLINE).wait(DEADLINE);
+    job.tick(1)
+        .run(|_| async {})
+        .await
+        .expect("the job has not run");
     nodes[3]
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
@@ -72,7 +77,6 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
     let mut lines: BTreeSet<_> = lines.map(str::trim).collect();
     for (command, expected) in [
         ("lockctl check", "5 of 5 nodes vote"),
-        ("-- cron", " ran"),
         ("lockctl list", "payments-0"),
         ("inspect order", "payments-0"),
         ("cli info", "evicted_keys:"),
@@ -81,7 +85,8 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("cli slowlog", "\n"),
         ("cli --scan", "shop:order:N"),
         ("lockctl release", "taken from its holder"),
-        ("lockctl rerun", "runs again"),
+        ("invoices --yes", "runs again"),
+        ("invoices --now", "within a minute"),
         ("inspect checkout", "stored result:"),
         ("clear-result", "runs again"),
     ] {

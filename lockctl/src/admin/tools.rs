@@ -1,0 +1,119 @@
+//! The operations of the library, for the nodes alone or together with the database of `--database`.
+
+use lock_runtime::{Inspection, Listing, LockError, LockKey, LockManager, Report};
+
+use crate::exit::{Exit, USAGE};
+use crate::settings::Settings;
+
+#[cfg(feature = "database")]
+type Pool = sqlx::AnyPool;
+
+#[cfg(not(feature = "database"))]
+type Pool = std::convert::Infallible;
+
+pub(super) struct Tools {
+    pub(super) locks: LockManager,
+    pool: Option<Pool>,
+}
+
+/// Evaluates the first expression with the database, if there is one.
+macro_rules! either {
+    ($tools:expr, |$both:ident| $with:expr, $without:expr) => {
+        match &$tools.pool {
+            #[cfg(feature = "database")]
+            Some(pool) => {
+                // The URL may be that of a pooler without prepared statements.
+                let $both = $tools
+                    .locks
+                    .with_database(lock_runtime::transaction::unprepared(pool));
+                $with
+            }
+            _ => $without,
+        }
+    };
+}
+
+impl Tools {
+    pub(super) fn new(settings: &Settings) -> Result<Self, Exit> {
+        Ok(Self {
+            pool: settings.database()?.as_deref().map(pool).transpose()?,
+            locks: settings.manager()?,
+        })
+    }
+
+    pub(super) fn has_database(&self) -> bool {
+        self.pool.is_some()
+    }
+
+    pub(super) async fn check(&self) -> Report {
+        either!(self, |both| both.check().await, self.locks.check().await)
+    }
+
+    pub(super) async fn inspect(&self, key: &str) -> Result<Inspection, LockError> {
+        either!(
+            self,
+            |both| both.inspect(key).await,
+            self.locks.inspect(key).await
+        )
+    }
+
+    pub(super) async fn list(&self, start: &str, limit: usize) -> Result<Listing, LockError> {
+        either!(
+            self,
+            |both| both.list(start, limit).await,
+            self.locks.list(start, limit).await
+        )
+    }
+
+    /// Returns whether only the database is cleared.
+    pub(super) async fn clear_result(&self, key: &LockKey) -> Result<bool, LockError> {
+        either!(
+            self,
+            |both| Ok(both.clear_result(key).await?.only_in_database),
+            self.locks.clear_result(key).await.map(|()| false)
+        )
+    }
+
+    /// Returns whether only the database is cleared.
+    pub(super) async fn clear_last_run(&self, key: &LockKey) -> Result<bool, LockError> {
+        either!(
+            self,
+            |both| Ok(both.clear_last_run(key).await?.only_in_database),
+            self.locks.clear_last_run(key).await.map(|()| false)
+        )
+    }
+}
+
+/// No message has a part of the URL, because a wrong URL can have its password anywhere.
+#[cfg(feature = "database")]
+fn pool(url: &str) -> Result<Pool, Exit> {
+    use sqlx::postgres::PgConnectOptions;
+    use sqlx::sqlite::SqliteConnectOptions;
+
+    let is_valid = match url.split_once(':') {
+        Some(("postgres" | "postgresql", rest)) => {
+            // An unescaped `/`, `?` or `#` ends the login early. The rest of the password would appear in errors, as a host or a database.
+            let path = rest
+                .strip_prefix("//")
+                .map(|rest| rest.trim_start_matches(|it| !"/?#".contains(it)));
+            path.is_some_and(|path| !path.contains('@')) && url.parse::<PgConnectOptions>().is_ok()
+        }
+        Some(("sqlite", _)) => url.parse::<SqliteConnectOptions>().is_ok(),
+        _ => false,
+    };
+    sqlx::any::install_default_drivers();
+    let options = sqlx::any::AnyPoolOptions::new().max_connections(1);
+    let options = options.acquire_timeout(std::time::Duration::from_secs(5));
+    let pool = is_valid.then(|| options.connect_lazy(url).ok()).flatten();
+    let form = "write postgres://user:password@host/name or sqlite:path, with percent escapes for special characters";
+    pool.ok_or_else(|| Exit::new(USAGE, format!("the URL of the database is invalid: {form}")))
+}
+
+#[cfg(not(feature = "database"))]
+fn pool(_: &str) -> Result<Pool, Exit> {
+    let fix = "install lockctl with its feature `database`, or unset LOCK_DATABASE";
+    Err(Exit::new(
+        USAGE,
+        format!("this program cannot use a database: {fix}"),
+    ))
+}

@@ -1,0 +1,170 @@
+//! `--database` and `LOCK_DATABASE`.
+
+use lock_runtime::transaction::CREATE_TABLE;
+use lock_tests::{Authority, Fleet, Postgres, RedisServer};
+
+use crate::site::Site;
+
+/// `check` finds no problem with its server.
+fn site() -> Site {
+    let options = RedisServer::options().everything_permitted();
+    let fleet = Fleet::of([options.append_only("everysec")]);
+    Site { fleet }
+}
+
+fn with_receipts() -> Postgres {
+    let postgres = Postgres::start();
+    postgres.query(CREATE_TABLE);
+    let ends = "CAST(extract(epoch FROM now()) * 1000 + 3600000 AS bigint) ends";
+    for (key, receipt) in [
+        ("k", "1 mark - 7200000 -"),
+        ("paid", "1 result - 7"),
+        ("job", "1 run 5 7200000 pod"),
+        ("new", "2 later"),
+    ] {
+        postgres.query(&format!("INSERT INTO lock_claims_v1 SELECT 'shop:{key}', '', '{receipt}', ends, ends FROM {ends}"));
+    }
+    postgres
+}
+
+#[tokio::test]
+async fn it_shows_and_clears_the_table_even_while_redis_is_down() {
+    let (site, postgres) = (site(), with_receipts());
+    let lockctl = format!("LOCK_DATABASE='\"{}\"\r\n' lockctl", postgres.url());
+    let with = format!("--database '{}'", postgres.url());
+    for command in ["clear-result paid --yes", "rerun job --yes"] {
+        let (_, errors) = site.assert(&format!("lockctl {command}"), 2);
+        assert!(errors.contains("no database was looked at"), "{errors}");
+    }
+    assert!(
+        site.assert(&format!("{lockctl} check"), 0)
+            .0
+            .contains("lock_claims_v1")
+    );
+    let lock = site.json(&format!("{with} inspect k"), 0);
+    assert_eq!(lock["receipt"], "mark");
+    assert!(
+        lock["doubt"]["age_ms"].as_u64() >= Some(3_600_000),
+        "{lock}"
+    );
+    assert_eq!(
+        site.json(&format!("inspect new {with}"), 0)["receipt"],
+        "unreadable"
+    );
+    let mut holder = site.hold("--ttl 60s").await;
+    site.assert(&format!("{lockctl} clear-result k --yes"), 75);
+    holder.write_line("");
+    holder.finish().await;
+    site.assert(&format!("{lockctl} clear-result paid"), 2);
+    site.assert(&format!("{lockctl} clear-result job --yes"), 64);
+    for command in [
+        "clear-result paid --yes",
+        "clear-result new --yes",
+        "rerun job --yes",
+    ] {
+        assert_eq!(site.assert(&format!("{lockctl} {command}"), 0).1, "");
+        site.assert(&format!("{lockctl} {command}"), 2);
+    }
+
+    site.fleet.servers()[0].kill();
+    assert!(
+        site.assert(&format!("{lockctl} list"), 0)
+            .0
+            .contains("in doubt")
+    );
+    assert!(
+        site.assert(&format!("{lockctl} inspect k"), 69)
+            .0
+            .contains("in doubt")
+    );
+    let (_, warning) = site.assert(&format!("{lockctl} clear-result k --yes"), 0);
+    assert!(warning.contains("Redis cannot tell"), "{warning}");
+    assert_eq!(
+        postgres.query("SELECT count(*) FROM lock_claims_v1 WHERE receipt_ends_ms > 0"),
+        "0"
+    );
+}
+
+#[tokio::test]
+async fn it_opens_a_file_of_sqlite_and_creates_none() {
+    let (site, folder) = (site(), tempfile::tempdir().unwrap());
+    let url = format!("sqlite:{}/shop.db", folder.path().display());
+    site.assert(&format!("lockctl --database {url} inspect k"), 69);
+    assert!(!folder.path().join("shop.db").exists());
+    let db = sqlx::SqlitePool::connect(&format!("{url}?mode=rwc"))
+        .await
+        .unwrap();
+    assert!(
+        site.assert(&format!("lockctl --database {url} check"), 1)
+            .0
+            .contains("create_table")
+    );
+    let mark = "INSERT INTO lock_claims_v1 VALUES (CAST('shop:k' AS BLOB), '', CAST('1 mark - 9 -' AS BLOB), 9000000000000, 0)";
+    sqlx::raw_sql(&[CREATE_TABLE, mark].concat())
+        .execute(&db)
+        .await
+        .unwrap();
+    assert_eq!(
+        site.json(&format!("--database {url} list"), 0)["locks"][0]["receipt"],
+        "mark"
+    );
+    for status in [0, 2] {
+        site.assert(
+            &format!("lockctl --database {url} clear-result k --yes"),
+            status,
+        );
+    }
+}
+
+#[test]
+fn it_verifies_the_certificate_of_postgresql() {
+    let (site, mut postgres, authority) = (site(), with_receipts(), Authority::new("ours"));
+    let (port, folder) = (
+        postgres.restart_with_tls(&authority.certificate()),
+        tempfile::tempdir().unwrap(),
+    );
+    let file = folder.path().join("ca.pem");
+    let url = format!(
+        "postgres://tests@{}/postgres?sslmode=verify-full&sslrootcert={}",
+        port.address(),
+        file.display()
+    );
+    for (trusted, status, text) in [
+        (authority, 0, "in doubt"),
+        (Authority::new("other"), 69, "certificate"),
+    ] {
+        std::fs::write(&file, trusted.pem()).unwrap();
+        let output = site.assert(&format!("LOCK_DATABASE='{url}' lockctl inspect k"), status);
+        assert!(format!("{output:?}").contains(text), "{output:?}");
+    }
+}
+
+#[test]
+fn no_message_and_no_child_process_gets_the_url() {
+    let (site, postgres) = (site(), Postgres::start());
+    let url = postgres.url().replace("tests@", "stranger:hunter2@");
+    let address = site.fleet.servers()[0].name();
+    let wrong = [
+        format!("mysql://user:hunter2@{address}/shop"),
+        format!("postgres://user:1/hunter2@{address}/shop"),
+        format!("postgres://user:1?hunter2@{address}/shop"),
+        format!("postgres://user:hunter2@{address}/shop?sslmode=hunter2"),
+        "host=127.0.0.1 password=hunter2".to_owned(),
+    ];
+    let lines = wrong.map(|url| (format!("lockctl --database '{url}' inspect k"), 64));
+    for (line, status) in lines.into_iter().chain([
+        (format!("lockctl --database '{url}' inspect k"), 69),
+        (format!("lockctl --database '{url}' check --json"), 1),
+        (format!("lockctl check '{url}'"), 64),
+        (format!("lockctl '{url}' check"), 64),
+        (format!("$RUN --database '{url}' -- true"), 64),
+        (format!("LOCK_DATABASE='{url}' lockctl --help"), 0),
+        (format!("LOCK_DATABASE='{url}' $RUN --pass-nodes -- env"), 0),
+    ]) {
+        let output = site.assert(&line, status);
+        assert!(
+            !format!("{output:?}").contains("hunter2"),
+            "{line}: {output:?}"
+        );
+    }
+}
