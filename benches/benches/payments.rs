@@ -1,0 +1,232 @@
+//! A debit of three statements, next to the same in plain SQL. Each answer of Redis and PostgreSQL is 0.5 ms late.
+//!
+//! Run it with `cargo bench --package lock-benches --bench payments --features sqlx`.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use lock_benches::distance::{delayed, delayed_postgres};
+use lock_benches::figures::{count, median, number, percentile, rate, time};
+use lock_benches::machine::{load, machine};
+use lock_runtime::transaction::create_table;
+use lock_runtime::{LockManager, distributed_lock};
+use lock_tests::{Postgres, RedisServer, patient_builder, ready};
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{PgConnection, PgPool};
+
+const LATE: Duration = Duration::from_micros(500);
+const TURN: Duration = Duration::from_secs(2);
+const ROUNDS: usize = 5;
+
+static PAYMENTS: AtomicI64 = AtomicI64::new(0);
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// What one process has.
+#[derive(Clone)]
+struct Shop {
+    locks: LockManager,
+    db: PgPool,
+}
+
+#[derive(Clone, Copy)]
+enum Way {
+    PlainSql,
+    TwoAttributes,
+    Optional,
+    Background,
+}
+
+const WAYS: [(Way, &str); 4] = [
+    (Way::PlainSql, "plain SQL"),
+    (Way::TwoAttributes, "two attributes"),
+    (Way::Optional, "`redis = optional`"),
+    (Way::Background, "and `release = background`"),
+];
+
+const READ: &str = "SELECT cents FROM accounts WHERE id = $1";
+const READ_AND_LOCK: &str = "SELECT cents FROM accounts WHERE id = $1 FOR UPDATE";
+
+async fn debit(tx: &mut PgConnection, read: &str, account: i64, id: i64) -> Result<i64, Error> {
+    let read = sqlx::query_scalar(read).bind(account);
+    let cents: i64 = read.fetch_one(&mut *tx).await?;
+    let write = sqlx::query("UPDATE accounts SET cents = $2 WHERE id = $1");
+    write
+        .bind(account)
+        .bind(cents - 1)
+        .execute(&mut *tx)
+        .await?;
+    let book = sqlx::query("INSERT INTO ledger VALUES ($1, $2)");
+    book.bind(account).bind(id).execute(tx).await?;
+    Ok(cents - 1)
+}
+
+async fn plain_sql(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
+    let mut tx = shop.db.begin().await?;
+    let claim = sqlx::query_scalar(
+        "INSERT INTO requests VALUES ($1) ON CONFLICT (id) DO UPDATE SET id = $1 RETURNING answer",
+    );
+    if let Some(answer) = claim.bind(id).fetch_one(&mut *tx).await? {
+        return Ok(answer);
+    }
+    let answer = debit(&mut tx, READ_AND_LOCK, account, id).await?;
+    let store = sqlx::query("UPDATE requests SET answer = $2 WHERE id = $1");
+    store.bind(id).bind(answer).execute(&mut *tx).await?;
+    tx.commit().await?;
+    Ok(answer)
+}
+
+#[distributed_lock(key = "pay:{id}", ttl = "8s", wait = "1m", remember = "24h", request = &account, manager = shop.locks,
+    database = shop.db, transaction = tx)]
+#[distributed_lock(key = "account:{account}", ttl = "8s", wait = "1m", manager = shop.locks)]
+async fn two_attributes(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
+    debit(tx, READ, account, id).await
+}
+
+#[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional)]
+async fn optional(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
+    debit(tx, READ, account, id).await
+}
+
+#[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, release = background)]
+async fn background(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
+    debit(tx, READ, account, id).await
+}
+
+/// Pays until the end, and returns the time of each call.
+async fn customer(
+    shop: Shop,
+    way: Way,
+    accounts: i64,
+    end: Instant,
+) -> Result<Vec<Duration>, Error> {
+    let mut times = Vec::new();
+    while Instant::now() < end {
+        let (id, began) = (PAYMENTS.fetch_add(1, Ordering::Relaxed), Instant::now());
+        let (shop, account) = (shop.clone(), id % accounts);
+        match way {
+            Way::PlainSql => plain_sql(shop, account, id).await?,
+            Way::TwoAttributes => two_attributes(shop, account, id).await?,
+            Way::Optional => optional(shop, account, id).await?,
+            Way::Background => background(shop, account, id).await?,
+        };
+        times.push(began.elapsed());
+    }
+    Ok(times)
+}
+
+/// Each shop has so many tasks. Returns the times of all calls.
+async fn turn(
+    shops: &[Shop],
+    way: Way,
+    tasks: usize,
+    accounts: i64,
+) -> Result<Vec<Duration>, Error> {
+    let end = Instant::now() + TURN;
+    let customers = shops
+        .iter()
+        .flat_map(|shop| std::iter::repeat_n(shop, tasks));
+    let customers = customers.map(|shop| tokio::spawn(customer(shop.clone(), way, accounts, end)));
+    let times: Result<Vec<_>, _> = try_join_all(customers).await?.into_iter().collect();
+    Ok(times?.concat())
+}
+
+async fn other_queries(db: &PgPool) -> Result<Vec<Duration>, Error> {
+    let (mut times, end) = (Vec::new(), Instant::now() + TURN);
+    while Instant::now() < end {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let began = Instant::now();
+        sqlx::query("SELECT 1").execute(db).await?;
+        times.push(began.elapsed());
+    }
+    Ok(times)
+}
+
+/// The ways take turns, so that a slow moment of the machine affects all of them.
+async fn rates(shop: &Shop, tasks: usize, accounts: i64) -> Result<(), Error> {
+    let (mut rates, mut others) = ([const { Vec::new() }; 4], [const { Vec::new() }; 4]);
+    for _ in 0..ROUNDS {
+        for (place, (way, _)) in WAYS.into_iter().enumerate() {
+            let began = Instant::now();
+            let paying = async {
+                let calls = turn(std::slice::from_ref(shop), way, tasks, accounts).await?;
+                Ok::<_, Error>(number(calls.len()) / began.elapsed().as_secs_f64())
+            };
+            let (rate, other) = tokio::try_join!(paying, other_queries(&shop.db))?;
+            rates[place].push(rate);
+            others[place].extend(other);
+        }
+    }
+    println!("\ntasks: {tasks}, accounts: {accounts}");
+    for (place, (_, name)) in WAYS.into_iter().enumerate() {
+        let ratios = rates[place]
+            .iter()
+            .zip(&rates[0])
+            .map(|(own, plain)| own / plain);
+        let (ratio, own) = (median(ratios.collect()), median(rates[place].clone()));
+        let other = time(percentile(&others[place], 50));
+        println!(
+            "  {name}: {}, {ratio:.2} of plain SQL; another query takes {other}",
+            rate(own)
+        );
+    }
+    Ok(())
+}
+
+async fn longest_waits(shops: &[Shop]) -> Result<(), Error> {
+    let mut longest = [Duration::ZERO; 3];
+    for _ in 0..ROUNDS {
+        for (longest, (way, _)) in longest.iter_mut().zip(&WAYS[1..]) {
+            let times = turn(shops, *way, 8, 1).await?;
+            *longest = times.into_iter().fold(*longest, Duration::max);
+        }
+    }
+    println!(
+        "\nthe longest call, if four managers with their own pools and 8 tasks each pay from one account"
+    );
+    for (own, (_, name)) in longest.iter().zip(&WAYS[1..]) {
+        let ratio = count(own.div_duration_f64(longest[0]));
+        println!(
+            "  {name}: {}, {ratio} times that of two attributes",
+            time(own.as_secs_f64())
+        );
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Error> {
+    let (postgres, redis) = (Postgres::start(), RedisServer::start());
+    postgres.query("CREATE TABLE accounts (id bigint PRIMARY KEY, cents bigint); CREATE TABLE ledger (account bigint, payment bigint)");
+    postgres.query("CREATE TABLE requests (id bigint PRIMARY KEY, answer bigint); INSERT INTO accounts SELECT generate_series(0, 999), 0");
+    let (database, node) = (
+        delayed_postgres(postgres.socket(), LATE),
+        delayed(redis.address(), LATE),
+    );
+    let mut shops = Vec::new();
+    for _ in 0..4 {
+        let locks = patient_builder().node(&*node).build()?;
+        let db = PgPoolOptions::new()
+            .max_connections(10)
+            .connect(&database)
+            .await?;
+        ready(&locks).await;
+        create_table(&db).await?;
+        shops.push(Shop { locks, db });
+    }
+    println!(
+        "{}, load {}; one Redis server, pools of ten, no fsync",
+        machine(),
+        load()
+    );
+    for (tasks, accounts) in [(1, 1000), (64, 1000), (64, 1)] {
+        rates(&shops[0], tasks, accounts).await?;
+    }
+    longest_waits(&shops).await?;
+    let is_balanced = "SELECT (SELECT -sum(cents) FROM accounts) = (SELECT count(*) FROM ledger)";
+    assert_eq!(postgres.query(is_balanced), "t", "an update was lost");
+    Ok(())
+}
