@@ -49,7 +49,7 @@ POST /v1/checkout {\"product_id\": 9921, \"user_id\": 7}
   - 422: this user has sent the Idempotency-Key with another order
   - 429: the lock is busy, try again after the time in Retry-After
   - 500: the sale may be complete or not, so retry with the same Idempotency-Key
-  - 503: the lock servers or the database are not available, and nothing was sold
+  - 503: the database is not available, and nothing was sold. With --lock-only, the same for the lock servers.
 
 With the header Idempotency-Key, a retry within 24 hours gets the first receipt, and nothing more is sold.
 
@@ -61,7 +61,7 @@ GET /metrics returns metrics of locks and requests, for Prometheus
 
 Environment variables:
   - DATABASE_URL=postgres://… selects a PostgreSQL server, unless --database is given.
-  - LOCK_NODES=redis://… lists the Redis servers for the locks. Without it, the locks only work in this process.
+  - LOCK_NODES=redis://… lists the Redis servers for the locks. Without them, sales wait for each other in the database.
   - LOCK_PREFIX, LOCK_HOLDER, LOCK_NODE_TIMEOUT_MS, LOCK_MAX_TTL: see LockManager::from_env.
 
 Standard output has one line, 'listening on 127.0.0.1:8081'. On SIGTERM or Ctrl-C, the service stops listening,
@@ -118,7 +118,7 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
         LockManager::from_env()?
     } else {
         tracing::warn!(
-            "LOCK_NODES is not set: run only one process on this database, or sales interrupt each other"
+            "LOCK_NODES is not set: several processes wait for each other in the database, and --lock-only does not exclude them"
         );
         LockManager::in_memory()
     };

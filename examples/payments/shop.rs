@@ -1,4 +1,6 @@
 //! Sells a product. The lock lets one sale of a product run at a time. The transaction commits all of a sale, or nothing.
+//!
+//! With `redis = optional`, the transaction is also the lock. So sales continue while Redis is down.
 
 use std::sync::Arc;
 
@@ -45,6 +47,7 @@ impl Shop {
         on_cancel = finish,
         database = self.pool,
         transaction = tx,
+        redis = optional,
         manager = self.locks
     )]
     pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Receipt, CheckoutError> {
@@ -54,23 +57,17 @@ impl Shop {
 
     /// Sells one piece for each idempotency key. The receipt is committed with the sale, and a retry gets it.
     ///
-    /// The customer is a part of the key, so that no customer gets the receipt of another one. The second attribute is the
-    /// lock of `checkout`. It encloses the first one, so it is held until the commit.
+    /// The customer is a part of the key, so that no customer gets the receipt of another one. The first key gets the
+    /// receipt. The second key is the lock of `checkout`.
     #[distributed_lock(
-        key = "checkout:{order.user_id}:{idempotency_key}",
+        keys = ["checkout:{order.user_id}:{idempotency_key}", "product:{order.product_id}"],
         ttl = "5s",
         wait = "3s",
         remember = "24h",
         request = &order,
         database = self.pool,
         transaction = tx,
-        manager = self.locks
-    )]
-    #[distributed_lock(
-        key = "product:{order.product_id}",
-        ttl = "5s",
-        wait = "2s",
-        name = "payments::shop::checkout",
+        redis = optional,
         manager = self.locks
     )]
     pub(crate) async fn checkout_once(

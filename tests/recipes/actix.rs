@@ -1,6 +1,5 @@
 //! The actix service of `docs/payments.md`.
 
-mod books;
 mod pay;
 mod payment;
 mod shop;

@@ -1,6 +1,5 @@
 //! The axum service of `docs/payments.md`.
 
-mod books;
 mod pay;
 mod payment;
 mod shop;

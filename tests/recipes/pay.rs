@@ -1,15 +1,15 @@
 //! The three recipes of `docs/payments.md`. Keep the one that you need, and name it `pay`.
 
-use anyhow::Result;
-use lock_runtime::distributed_lock;
+use std::time::Duration;
 
-use crate::books::{attempt, begin_charge, book};
+use anyhow::Result;
+use lock_runtime::{LockError, distributed_lock};
+
 use crate::payment::{Payment, Receipt};
 use crate::shop::Shop;
 
-#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
-    database = shop.db, transaction = tx)]
-#[distributed_lock(key = "account:{payment.customer}", ttl = "8s", wait = "5s")]
+#[distributed_lock(keys = ["pay:{payment.id}", "account:{payment.customer}"], ttl = "8s", wait = "5s",
+    remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
 async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Receipt> {
     if shop.balance(tx, payment.customer).await? < payment.cents {
         return Ok(Receipt::Declined);
@@ -17,26 +17,44 @@ async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Receipt> {
     shop.debit(tx, &payment).await
 }
 
-#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "24h", request = &payment,
-    on_lost = continue)]
+/// Shorter than the life of the provider's keys, by more than a call can take.
+const MAY_REPEAT_FOR: Duration = Duration::from_secs(5 * 3600);
+
+#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
+    database = shop.db, lease = lease, on_lost = continue)]
 async fn pay_with_key(shop: Shop, payment: Payment) -> Result<Receipt> {
-    if let Some(receipt) = attempt(&shop.db, &payment).await? {
+    if let Some(receipt) = shop.booking(&payment).await? {
         return Ok(receipt);
     }
-    let receipt = shop.charge_with_key(&payment.id, &payment).await?;
-    book(&shop.db, &payment, receipt).await
+    match lease.point_of_no_return().await {
+        Err(LockError::InDoubt { age, .. }) if age < MAY_REPEAT_FOR => {}
+        passed => passed?,
+    }
+    match shop.charge_with_key(&payment.id, &payment).await {
+        Ok(receipt) => shop.book(&payment, receipt).await,
+        Err(error) if error.is_connect() => {
+            lease.nothing_happened().await?;
+            Err(error.into())
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
-#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "24h", request = &payment,
-    lease = lease)]
+#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
+    database = shop.db, lease = lease)]
 async fn pay_at_most_once(shop: Shop, payment: Payment) -> Result<Receipt> {
-    if let Some(receipt) = attempt(&shop.db, &payment).await? {
+    if let Some(receipt) = shop.booking(&payment).await? {
         return Ok(receipt);
     }
     lease.point_of_no_return().await?;
-    begin_charge(&shop.db, &payment).await?;
-    let receipt = shop.charge(&payment).await?;
-    book(&shop.db, &payment, receipt).await
+    match shop.charge(&payment).await {
+        Ok(receipt) => shop.book(&payment, receipt).await,
+        Err(error) if error.is_connect() => {
+            lease.nothing_happened().await?;
+            Err(error.into())
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// In the tests, the last digit of the customer chooses the recipe.

@@ -38,14 +38,6 @@ pub(crate) enum Receipt {
     Declined,
 }
 
-/// An error of this service with another HTTP status than 500.
-#[derive(Debug, thiserror::Error)]
-#[error("status {0}")]
-pub(crate) struct Refusal(pub(crate) u16);
-
 pub(crate) fn status(error: &anyhow::Error) -> u16 {
-    if let Some(error) = error.downcast_ref::<LockError>() {
-        return error.http_status();
-    }
-    error.downcast_ref().map_or(500, |Refusal(status)| *status)
+    error.downcast_ref().map_or(500, LockError::http_status)
 }

@@ -1,7 +1,7 @@
 //! Stands for the reader's own code. The test plays the card provider, at the address in `PROVIDER`.
 
 use std::time::Duration;
-use std::{env, process};
+use std::{env, io, process};
 
 use anyhow::Result;
 use lock_runtime::transaction::create_table;
@@ -23,9 +23,27 @@ pub(crate) fn authenticate(credentials: &str) -> Option<i64> {
     credentials.parse().ok()
 }
 
+/// Stands for the error of your HTTP client, such as `reqwest::Error`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProviderError {
+    #[error("no connection to the provider: {0}")]
+    Connect(io::Error),
+    #[error("no answer from the provider: {0}")]
+    Answer(#[from] io::Error),
+}
+
+impl ProviderError {
+    /// Whether nothing was sent.
+    pub(crate) fn is_connect(&self) -> bool {
+        matches!(self, Self::Connect(_))
+    }
+}
+
 impl Shop {
     pub(crate) async fn from_env() -> Result<Self> {
         let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
+        let size = env::var("POOL_SIZE").map_or(Ok(10), |size| size.parse())?;
+        let pool = pool.max_connections(size);
         let db = pool.connect(&env::var("DATABASE_URL")?).await?;
         create_table(&db).await?;
         let provider = env::var("PROVIDER")?;
@@ -52,22 +70,53 @@ impl Shop {
         Ok(receipt)
     }
 
+    /// Two calls can book the same charge. Commit further work together with this row, and only if the row is new.
+    pub(crate) async fn book(&self, payment: &Payment, receipt: Receipt) -> Result<Receipt> {
+        // The pool can return a connection with an open transaction, which a single statement would not commit.
+        let mut tx = self.db.begin().await?;
+        sqlx::query("INSERT INTO bookings VALUES ($1, $2, $3, $4) ON CONFLICT (id) DO NOTHING")
+            .bind(&payment.id)
+            .bind(payment.customer)
+            .bind(payment.cents)
+            .bind(serde_json::to_string(&receipt)?)
+            .execute(&mut *tx)
+            .await?;
+        tx.commit().await?;
+        Ok(receipt)
+    }
+
+    pub(crate) async fn booking(&self, payment: &Payment) -> Result<Option<Receipt>> {
+        let find = sqlx::query_scalar("SELECT receipt FROM bookings WHERE id = $1");
+        let found: Option<String> = find.bind(&payment.id).fetch_optional(&self.db).await?;
+        Ok(found.as_deref().map(serde_json::from_str).transpose()?)
+    }
+
     /// For at least 6 hours, the provider answers a repeated key with its first receipt.
-    pub(crate) async fn charge_with_key(&self, key: &str, payment: &Payment) -> Result<Receipt> {
+    pub(crate) async fn charge_with_key(
+        &self,
+        key: &str,
+        payment: &Payment,
+    ) -> Result<Receipt, ProviderError> {
         self.call("charge_with_key", key, payment).await
     }
 
     /// Each call charges the card. The id is only a reference, for a search at the provider.
-    pub(crate) async fn charge(&self, payment: &Payment) -> Result<Receipt> {
+    pub(crate) async fn charge(&self, payment: &Payment) -> Result<Receipt, ProviderError> {
         self.call("charge", &payment.id, payment).await
     }
 
-    async fn call(&self, action: &str, id: &str, payment: &Payment) -> Result<Receipt> {
-        let mut stream = TcpStream::connect(&self.provider).await?;
+    async fn call(
+        &self,
+        action: &str,
+        id: &str,
+        payment: &Payment,
+    ) -> Result<Receipt, ProviderError> {
+        let stream = TcpStream::connect(&self.provider).await;
+        let mut stream = stream.map_err(ProviderError::Connect)?;
         let line = format!("{action} {id} {} {}\n", payment.cents, process::id());
         stream.write_all(line.as_bytes()).await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;
-        Ok(serde_json::from_str(&answer)?)
+        Ok(serde_json::from_str(&answer).map_err(io::Error::from)?)
     }
 }

@@ -1,6 +1,5 @@
 //! The tonic service of `docs/payments.md`.
 
-mod books;
 mod pay;
 mod payment;
 mod proto;

@@ -5,7 +5,8 @@ use super::service::{Answer, Backend, Service};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use lock_tests::processes::Peer;
-use lock_tests::{Disk, NodeFault};
+use lock_tests::{DEADLINE, Disk, Postgres, eventually};
+use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -123,14 +124,32 @@ pub(super) async fn rollout(framework: &'static str) {
     }
 }
 
+/// If one of its processes is killed, PostgreSQL ends all others and recovers.
+async fn crash(postgres: &Postgres) {
+    let pid = postgres.query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'");
+    kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    let is_back = || {
+        postgres
+            .log()
+            .matches("ready to accept connections")
+            .count()
+            == 2
+    };
+    eventually(4 * DEADLINE, "PostgreSQL has recovered", is_back).await;
+}
+
 /// Returns how many payments have a charge and are in doubt.
 async fn storm() -> usize {
     const PAYMENTS: usize = 300;
     const ROUND: usize = 80;
-    let rush = Rush::start(5, &[3, 3, 2]).await;
+    let rush = Rush::start(1, &[3, 3, 2]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
-    let (fleet, lose) = (&backend.fleet, NodeFault::Killed(Disk::Lose));
-    let [frozen, killed, healthy] = &[(); 3].map(|()| backend.service("axum"));
+    let redis = &backend.fleet.servers()[0];
+    let [frozen, killed, healthy] = &[(); 3].map(|()| {
+        let mut service = backend.service("axum");
+        service.variables.push(("POOL_SIZE", "1".to_owned()));
+        service
+    });
     let (mut frozen_process, mut killed_process, _healthy_process) =
         tokio::join!(frozen.start(), killed.start(), healthy.start());
     rush.send(0..54, [frozen, killed, healthy]).await;
@@ -145,9 +164,9 @@ async fn storm() -> usize {
             killed_process.kill();
             provider.hold(None);
             match round {
-                0 => fleet.begin_fault(NodeFault::Paused, 0..2),
-                1 => fleet.end_fault(NodeFault::Paused, 0..2).await,
-                _ => fleet.with_fault(lose, 0..2, async {}).await,
+                0 => redis.flush(),
+                1 => redis.restart(Disk::Lose).await,
+                _ => crash(&backend.postgres).await,
             }
             killed_process = killed.start().await;
         });

@@ -46,7 +46,7 @@ impl Backend {
         Service {
             framework,
             port: ReservedPort::new(),
-            variables: [
+            variables: vec![
                 ("PROVIDER", self.provider.address.clone()),
                 ("DATABASE_URL", self.postgres.url()),
                 ("LOCK_NODES", self.fleet.lock_nodes()),
@@ -75,9 +75,25 @@ impl Backend {
         }
     }
 
+    /// Runs `lockctl` as the runbook does, and returns its status and its output.
+    pub(super) fn lockctl(&self, arguments: &[&str]) -> (Option<i32>, String) {
+        let mut command = lock_tests::processes::lockctl::command();
+        command.args(arguments).envs([
+            ("LOCK_NODES", self.fleet.lock_nodes()),
+            ("LOCK_NODE_TIMEOUT_MS", "5000".to_owned()),
+            ("LOCK_DATABASE", self.postgres.url()),
+        ]);
+        let output = command.output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
+    }
+
     /// The keys that an operator sees as in doubt.
     pub(super) async fn in_doubt(&self) -> Vec<String> {
         let locks = self.fleet.patient_manager().await;
+        let locks = locks.with_database(&self.db);
         let listing = locks.list("pay:", 10_000).await.unwrap();
         assert!(!listing.is_truncated);
         let doubtful = listing.locks.iter().filter(|lock| lock.doubt.is_some());
@@ -89,7 +105,8 @@ impl Backend {
 pub(super) struct Service {
     framework: &'static str,
     port: ReservedPort,
-    variables: [(&'static str, String); 4],
+    /// A later one replaces an earlier one.
+    pub(super) variables: Vec<(&'static str, String)>,
 }
 
 impl Service {

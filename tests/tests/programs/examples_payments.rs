@@ -234,7 +234,7 @@ async fn a_busy_lock_is_429_with_retry_after() {
 }
 
 #[tokio::test]
-async fn without_a_majority_of_nodes_an_order_is_503_and_sells_nothing() {
+async fn without_a_majority_of_nodes_it_keeps_selling() {
     let (shop, fleet) = (Shop::new(), Fleet::start(5));
     let mut command = shop.service();
     command.env("LOCK_NODES", fleet.lock_nodes());
@@ -245,17 +245,15 @@ async fn without_a_majority_of_nodes_an_order_is_503_and_sells_nothing() {
     majority.iter().for_each(RedisServer::pause);
     service.wait_for_ready(503).await;
 
-    let failed = service.order(ORDER).await;
-    assert_eq!(failed.status, 503, "{failed:?}");
-    assert_eq!(failed.header("Retry-After"), None);
-    service.assert_has(50, 0).await;
+    assert_eq!(service.order(ORDER).await.status, 200);
+    service.assert_has(49, 1).await;
     // An orchestrator must not restart the service now, and the metrics must show the cause.
     assert_eq!(service.get("/live").await.status, 200);
     let page = service.get("/metrics").await;
     assert_eq!(page.status, 200);
     for line in [
-        r#"lock_acquisitions_total{name="payments::shop::checkout",outcome="no_quorum"} 1"#,
-        r#"payments_requests_total{status="503"} 1"#,
+        r#"lock_calls_without_redis_total{name="payments::shop::checkout"} 1"#,
+        r#"lock_acquisitions_total{name="payments::shop::checkout",outcome="no_quorum"} 0"#,
     ] {
         assert!(page.body.lines().any(|is| is == line), "{}", page.body);
     }
@@ -263,9 +261,8 @@ async fn without_a_majority_of_nodes_an_order_is_503_and_sells_nothing() {
     majority.iter().for_each(RedisServer::resume);
     service.wait_for_ready(200).await;
     assert_eq!(service.order(ORDER).await.status, 200);
-    service.assert_has(49, 1).await;
     service.stop().await;
-    shop.assert_has(49, 1).await;
+    shop.assert_has(48, 2).await;
     fleet.assert_no_keys("*").await;
 }
 

@@ -1,7 +1,5 @@
 //! The three recipes and the services of `docs/payments.md`, as it prints or links them.
 
-mod books;
-
 use super::SECOND;
 use super::provider::{LIMIT, id};
 use super::service::{Backend, Service};
@@ -22,7 +20,7 @@ fn the_page_prints_the_code_that_is_tested() {
     let blocks = include_str!("../../../../docs/payments.md").split("```rust\n");
     let blocks = blocks.skip(1).map(|rest| rest.split_once("```").unwrap().0);
     let items: Vec<_> = blocks.flat_map(|block| block.split("\n\n")).collect();
-    assert_eq!(items.len(), 7);
+    assert_eq!(items.len(), 8);
     for item in items {
         let whole = format!("\n\n{}\n", item.trim_end());
         assert!(files.iter().any(|file| file.contains(&whole)), "{item}");
@@ -38,21 +36,19 @@ fn expire(backend: &Backend, pattern: &str) {
     }
 }
 
-fn let_a_day_pass(backend: &Backend) {
+fn let_hours_pass(backend: &Backend, hours: u32) {
     expire(backend, "*pay:*");
     backend.provider.expire_keys();
-    let earlier = "UPDATE attempts SET began = began - interval '24 hours'";
-    backend.postgres.query(earlier);
+    let earlier =
+        format!("UPDATE lock_claims_v1 SET receipt_ends_ms = receipt_ends_ms - {hours} * 3600000");
+    backend.postgres.query(&earlier);
 }
 
 async fn assert_charged_but_not_booked(backend: &Backend, service: &Service, payment: &str) {
     assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
     assert_eq!(backend.provider.charges(payment).len(), 1, "{payment}");
-    let open = format!(
-        "SELECT count(*) FROM open_attempts WHERE id = '{}'",
-        id(payment)
-    );
-    assert_eq!(backend.postgres.query(&open), "1", "{payment}");
+    let key = format!("pay:{}", id(payment));
+    assert!(backend.in_doubt().await.contains(&key), "{payment}");
 }
 
 /// The first two recipes complete their payments. The third leaves its payment in doubt.
@@ -62,8 +58,6 @@ async fn assert_retries(backend: &Backend, service: &Service, [first, second, th
         backend.assert_paid_once(payment, answer).await;
     }
     assert_charged_but_not_booked(backend, service, third).await;
-    let key = format!("pay:{}", id(third));
-    assert!(backend.in_doubt().await.contains(&key));
 }
 
 #[tokio::test]
@@ -84,7 +78,7 @@ async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
     expire(&backend, "account:*");
     assert_retries(&backend, &service, EACH).await;
 
-    let_a_day_pass(&backend);
+    let_hours_pass(&backend, 24);
     for payment in ["1:a", "2:a"] {
         let answer = service.retry(payment).await;
         backend.assert_paid_once(payment, answer).await;
@@ -119,10 +113,103 @@ async fn a_retry_after_six_hours_charges_once_even_if_the_provider_has_dropped_i
     backend.provider.lose_answers(true);
     assert_charged_but_not_booked(&backend, &service, "2:a").await;
     backend.provider.lose_answers(false);
-    backend.provider.expire_keys();
-    let earlier = "UPDATE attempts SET began = began - interval '6 hours'";
-    backend.postgres.query(earlier);
+    let_hours_pass(&backend, 6);
     assert_charged_but_not_booked(&backend, &service, "2:a").await;
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_connections_leaves_no_doubt() {
+    let backend = Backend::start(1).await;
+    let (healthy, mut refused) = (backend.service("axum"), backend.service("axum"));
+    let closed = lock_tests::port::ReservedPort::new();
+    refused
+        .variables
+        .push(("PROVIDER", closed.address().to_string()));
+    // The second one answers the probe with the result of the first one.
+    let _processes = (healthy.start().await, refused.start().await);
+    for payment in ["2:a", "3:a"].repeat(2) {
+        assert_eq!(refused.status(payment, 500).await, Some(500));
+    }
+    assert_eq!(backend.in_doubt().await, [""; 0]);
+    for payment in ["2:a", "3:a"] {
+        backend
+            .assert_paid_once(payment, healthy.retry(payment).await)
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn the_operator_books_a_charge_by_hand_or_clears_the_mark() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let _process = service.start().await;
+    backend.provider.lose_answers(true);
+    for payment in ["2:booked", "3:booked", "3:refunded"] {
+        assert_charged_but_not_booked(&backend, &service, payment).await;
+    }
+    backend.provider.lose_answers(false);
+    let_hours_pass(&backend, 24);
+    assert_eq!(
+        backend
+            .lockctl(&["list", "pay:"])
+            .1
+            .matches("in doubt")
+            .count(),
+        3
+    );
+    for payment in ["2:booked", "3:booked"] {
+        let (id, charge) = (id(payment), backend.provider.charges(payment)[0]);
+        backend.postgres.query(&format!(
+            r#"INSERT INTO bookings VALUES ('{id}', 3, 500, '{{"charge":{charge}}}')"#
+        ));
+        backend
+            .assert_paid_once(payment, service.retry(payment).await)
+            .await;
+    }
+    let key = format!("pay:{}", id("3:refunded"));
+    assert_eq!(backend.lockctl(&["clear-result", &key, "--yes"]).0, Some(0));
+    assert_eq!(service.retry("3:refunded").await.unwrap().0, 200);
+    assert_eq!(backend.in_doubt().await, [""; 0]);
+}
+
+/// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
+#[tokio::test]
+async fn the_documented_upgrade_keeps_the_payments_of_the_earlier_recipes() {
+    let backend = Backend::start(1).await;
+    let (postgres, service) = (&backend.postgres, backend.service("axum"));
+    postgres.query(lock_runtime::transaction::CREATE_TABLE);
+    postgres.query("CREATE TABLE attempts (id text PRIMARY KEY, request text NOT NULL, began timestamptz NOT NULL)");
+    postgres.query("CREATE VIEW open_attempts AS SELECT * FROM attempts WHERE id NOT IN (SELECT id FROM bookings)");
+    let payments = [
+        ("2:young", 1, 200),
+        ("2:old", 7, 500),
+        ("3:open", 1, 500),
+        ("3:booked", 30, 200),
+    ];
+    for (payment, hours, _) in payments {
+        postgres.query(&format!(
+            "INSERT INTO attempts VALUES ('{}', '', now() - interval '{hours}h')",
+            id(payment)
+        ));
+    }
+    postgres.query(&format!(
+        r#"INSERT INTO bookings VALUES ('{}', 3, 500, '{{"charge":7}}')"#,
+        id("3:booked")
+    ));
+    let (_, step) = include_str!("../../../../docs/upgrading.md")
+        .split_once("```sql\n")
+        .unwrap();
+    postgres.query(&step.split_once("```").unwrap().0.replace("shop:", ""));
+    let _process = service.start().await;
+    for (payment, _, status) in payments {
+        assert_eq!(service.retry(payment).await.unwrap().0, status, "{payment}");
+        assert_eq!(
+            backend.provider.charges(payment).len(),
+            usize::from(payment == "2:young"),
+            "{payment}"
+        );
+    }
+    assert_eq!(backend.in_doubt().await.len(), 2);
 }
 
 #[tokio::test]
@@ -153,7 +240,7 @@ async fn a_receipt_outlasts_redis_and_an_outage_of_the_database_charges_nothing(
     let service = backend.service("axum");
     let _process = service.start().await;
     let answers = join_all(EACH.map(|payment| service.retry(payment))).await;
-    let_a_day_pass(&backend);
+    let_hours_pass(&backend, 24);
     for (payment, first) in EACH.into_iter().zip(answers) {
         assert_eq!(service.status(payment, 900).await, Some(422));
         assert_eq!(service.retry(payment).await, first);
@@ -181,6 +268,7 @@ async fn a_charge_is_booked_even_if_two_of_three_nodes_freeze_for_ten_seconds() 
         backend.provider.hold(None);
         frozen.iter().for_each(RedisServer::resume);
     });
+    // The transaction has paused for longer than its TTL.
     assert_eq!(answers[0].as_ref().unwrap().0, 500);
     assert_eq!(backend.booking("1:a").await, None);
     for (payment, first) in EACH.into_iter().zip(answers).skip(1) {
@@ -257,7 +345,10 @@ async fn keys_and_refusals(framework: &'static str) {
     backend.fleet.servers()[0].kill();
     let too_long = format!("2:{longest}k");
     let invalid = ["2:", "2:\"\"", &too_long].map(|payment| (payment, 400));
-    let outage = EACH.map(|payment| (payment, 503));
+    backend
+        .assert_paid_once("1:a", service.pay("1:a", 500).await)
+        .await;
+    let outage = ["2:a", "3:a"].map(|payment| (payment, 503));
     let refusals = invalid.into_iter().chain(outage).chain([("x:a", 401)]);
     join_all(refusals.map(async |(payment, status)| {
         assert_eq!(service.status(payment, 500).await, Some(status));
