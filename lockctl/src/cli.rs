@@ -97,6 +97,20 @@ fn execute() -> Result<(), Exit> {
         return ended;
     }
     let Cli { command, settings } = Cli::try_parse().map_err(explain)?;
+    let key = match &command {
+        Command::List { start, .. } => start.as_deref(),
+        Command::Inspect { key, .. } => Some(&**key),
+        Command::Release { target, .. }
+        | Command::Rerun { target, .. }
+        | Command::ClearResult(target) => Some(&*target.key),
+        _ => None,
+    };
+    if key.is_some_and(|key| key.starts_with("postgres://") || key.starts_with("postgresql://")) {
+        return Err(Exit::new(
+            crate::exit::USAGE,
+            "the URL of a database is no key; set LOCK_DATABASE",
+        ));
+    }
     let change = |change, target| block_on(admin::change(&settings, change, target));
     match command {
         #[cfg(unix)]

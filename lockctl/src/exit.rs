@@ -62,6 +62,13 @@ impl fmt::Debug for Exit {
 impl From<LockError> for Exit {
     fn from(error: LockError) -> Self {
         let status = match error {
+            LockError::DatabaseDown { reason, .. }
+            | LockError::TransactionRefused { reason, .. } => {
+                return Self::new(
+                    OUTAGE,
+                    format!("cannot use the database in LOCK_DATABASE or --database: {reason}"),
+                );
+            }
             LockError::Busy { .. } => BUSY,
             LockError::Lost { .. } => LOST,
             LockError::Unreadable { .. } => UNREADABLE,

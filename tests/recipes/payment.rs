@@ -38,6 +38,15 @@ pub(crate) enum Receipt {
     Declined,
 }
 
+/// The id of a payment has a booking for another amount.
+#[derive(Debug, thiserror::Error)]
+#[error("the key was used for another order")]
+pub(crate) struct OtherOrder;
+
 pub(crate) fn status(error: &anyhow::Error) -> u16 {
-    error.downcast_ref().map_or(500, LockError::http_status)
+    match error.downcast_ref::<LockError>() {
+        Some(error) => error.http_status(),
+        None if error.is::<OtherOrder>() => 422,
+        None => 500,
+    }
 }

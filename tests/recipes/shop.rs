@@ -3,14 +3,14 @@
 use std::time::Duration;
 use std::{env, io, process};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use lock_runtime::transaction::create_table;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::payment::{Payment, Receipt};
+use crate::payment::{OtherOrder, Payment, Receipt};
 
 #[derive(Clone)]
 pub(crate) struct Shop {
@@ -85,10 +85,15 @@ impl Shop {
         Ok(receipt)
     }
 
+    /// It compares the order, because a booking outlives the stored result.
     pub(crate) async fn booking(&self, payment: &Payment) -> Result<Option<Receipt>> {
-        let find = sqlx::query_scalar("SELECT receipt FROM bookings WHERE id = $1");
-        let found: Option<String> = find.bind(&payment.id).fetch_optional(&self.db).await?;
-        Ok(found.as_deref().map(serde_json::from_str).transpose()?)
+        let find = sqlx::query_as("SELECT cents, receipt FROM bookings WHERE id = $1");
+        let found: Option<(i64, String)> = find.bind(&payment.id).fetch_optional(&self.db).await?;
+        let Some((cents, receipt)) = found else {
+            return Ok(None);
+        };
+        ensure!(cents == payment.cents, OtherOrder);
+        Ok(Some(serde_json::from_str(&receipt)?))
     }
 
     /// For at least 6 hours, the provider answers a repeated key with its first receipt.

@@ -25,7 +25,7 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
         background_with_record(options, seen),
         needs(seen, "request", "remember", "\"24h\""),
         needs(seen, "on_replay", "remember", "\"24h\""),
-        database_stores_nothing(seen),
+        database_stores_nothing(options, seen),
         keys_without_request(seen),
         optional_with(options, seen),
         needs(seen, "isolation", "transaction", "tx"),
@@ -87,6 +87,9 @@ fn fence_without_lease(options: &Options, seen: &[Ident]) -> Option<Error> {
 fn job_with(options: &Options, seen: &[Ident], other: &str) -> Option<Error> {
     let name = seen.iter().find(|name| *name == other)?;
     let problem = match other {
+        "keys" if options.optional.is_some() => {
+            "a job works with one key: use `key` for the job, and lock other rows in its transaction, with `SELECT … FOR UPDATE`"
+        }
         "keys" => {
             "a job works with one key: use `key` for the job, and lock the others with a second attribute below this one"
         }
@@ -169,9 +172,14 @@ fn has(seen: &[Ident], argument: &str) -> bool {
     seen.iter().any(|name| name == argument)
 }
 
-fn database_stores_nothing(seen: &[Ident]) -> Option<Error> {
+fn database_stores_nothing(options: &Options, seen: &[Ident]) -> Option<Error> {
     let name = seen.iter().find(|name| *name == "database")?;
-    let problem = "`database` has no effect alone: add `transaction = tx` for work in the database, or `remember = \"24h\"` to store the result there";
+    let mut problem =
+        "`database` has no effect alone: add `transaction = tx` for work in the database"
+            .to_owned();
+    if !options.is_job() {
+        problem.push_str(", or `remember = \"24h\"` to store the result there");
+    }
     (!has(seen, "transaction") && !has(seen, "remember")).then(|| Error::new(name.span(), problem))
 }
 
@@ -185,7 +193,14 @@ fn keys_without_request(seen: &[Ident]) -> Option<Error> {
 fn optional_with(options: &Options, seen: &[Ident]) -> Option<Error> {
     let position = options.optional?;
     if !has(seen, "transaction") {
-        let problem = "without Redis, only a transaction excludes other calls: add `database = self.db, transaction = tx`, or remove `redis = optional`";
+        let database = if has(seen, "database") {
+            ""
+        } else {
+            "database = self.db, "
+        };
+        let problem = format!(
+            "without Redis, only a transaction excludes other calls: add `{database}transaction = tx`, or remove `redis = optional`"
+        );
         return Some(Error::new(position, problem));
     }
     seen.iter().find_map(|name| {

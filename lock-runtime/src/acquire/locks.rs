@@ -102,6 +102,8 @@ impl Asking for Locks<'_> {
         }
         if self.turns.len() > 1 {
             self.keep_place(&error);
+        } else if !error.is_busy() && self.turns.iter().any(Turn::delays_optional_call) {
+            self.turns.clear();
         }
         Ok(Attempted::Failed(error))
     }

@@ -101,6 +101,7 @@ impl Acquirer {
                 let runtime = &self.quorum.runtime;
                 long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
             };
+            let has_ended = acquired.is_some();
             let acquired = acquired.unwrap_or_else(|| {
                 let reason =
                     "the thread or runtime of the lock manager has stopped, or has no timer";
@@ -111,9 +112,9 @@ impl Acquirer {
                 match error {
                     done @ NotAcquired::Done(_) => done,
                     // Another call of this process has the turn, and waits for the nodes.
-                    NotAcquired::Refused(LockError::NoQuorum { key, votes, .. })
-                        if options.redis_is_optional && !votes.is_empty() =>
-                    {
+                    NotAcquired::Refused(
+                        LockError::NoQuorum { key, .. } | LockError::Overloaded { key, .. },
+                    ) if options.redis_is_optional && has_ended => {
                         let busy = LockError::busy(&key, options.ttl, Vec::new());
                         self.explain(busy, elapsed).into()
                     }

@@ -70,7 +70,11 @@ impl Wish<'_> {
         let error = match outage.known(quorum) {
             Some(error) => error,
             None => match attempt.await {
-                Err(NotAcquired::Refused(error @ LockError::NoQuorum { .. })) => {
+                Err(NotAcquired::Refused(LockError::NoQuorum {
+                    key, reason, votes, ..
+                })) => {
+                    let error =
+                        LockError::no_quorum(&key, format!("not acquired: {reason}"), votes);
                     outage.0.locked().get_or_insert_with(|| Known {
                         since_failure: quorum.runtime.now(),
                         is_probing: false,

@@ -453,7 +453,13 @@ impl fmt::Display for Inspection {
             writeln!(f, "in doubt: {doubt}")?;
         }
         if let Some(receipt) = self.receipt {
-            writeln!(f, "in the database: {}", receipt.name())?;
+            let what = match receipt {
+                ReceiptKind::JobRun => "the receipt of a run",
+                ReceiptKind::Stored => "a result",
+                ReceiptKind::Mark => "the mark of a point of no return",
+                ReceiptKind::Unreadable => "an unreadable receipt",
+            };
+            writeln!(f, "the database has {what}")?;
         }
         if let Some(age) = self.run_requested {
             writeln!(f, "run requested: {} ago", Long(age))?;

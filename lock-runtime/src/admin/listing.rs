@@ -220,6 +220,7 @@ fn last_run(lock: &Inspection) -> String {
         _ => none(),
     };
     match lock.run_requested {
+        Some(age) if last == none() => format!("run requested {} ago", Long(age)),
         Some(age) => format!("{last}; run requested {} ago", Long(age)),
         None => last,
     }

@@ -128,6 +128,16 @@ impl Guard {
                     self.report_start(wait, None);
                     return Ok(Begun::Open(open));
                 }
+                Err(NotRun::Error(error)) if error.is_busy() => {
+                    // The lease has what was left of `wait` when the call had its turn.
+                    let (whole, left) =
+                        (self.request.options.wait, self.held().inner().options.wait);
+                    let before = whole
+                        .unwrap_or_default()
+                        .saturating_sub(left.unwrap_or_default());
+                    let elapsed = error.elapsed().saturating_add(before);
+                    NotRun::Error(error.with_elapsed(elapsed))
+                }
                 Err(not_run) => not_run,
             }
         };

@@ -96,7 +96,14 @@ pub(super) async fn open<D: Database, O: Opening>(
             _ => false,
         };
         if limits.busy_after.is_some_and(is_busy) {
-            return Err(LockError::busy(key, limits.ttl, Vec::new()).with_elapsed(waited));
+            return Err(LockError::Busy {
+                key: key.clone(),
+                elapsed: waited,
+                retry_after: limits.ttl,
+                never_expires: false,
+                is_in_database: true,
+                votes: Vec::new(),
+            });
         }
         if !may_repeat || left.is_zero() {
             return Err(failed(error));

@@ -12,6 +12,14 @@ impl LockError {
         match self {
             Self::Busy {
                 elapsed,
+                is_in_database: true,
+                ..
+            } => write!(
+                f,
+                "{lock} is busy: held by another caller (waited {elapsed:.1?}; a transaction has the row of one of its keys)"
+            ),
+            Self::Busy {
+                elapsed,
                 retry_after,
                 never_expires,
                 ..

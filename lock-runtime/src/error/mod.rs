@@ -59,6 +59,8 @@ pub enum LockError {
         retry_after: Duration,
         /// The key has no TTL, so it was written by another program, and does not expire.
         never_expires: bool,
+        /// A transaction keeps the row of this key locked, or that of another key of the call. `retry_after` is then only a guess.
+        is_in_database: bool,
         /// The last answer of each node. Empty if this process holds the lock, because no node was asked then.
         votes: Vec<NodeVote>,
     },
@@ -380,6 +382,7 @@ impl LockError {
             elapsed: Duration::ZERO,
             retry_after,
             never_expires: false,
+            is_in_database: false,
             votes,
         }
     }

@@ -202,9 +202,11 @@ impl Call<'_> {
                 "the time is outside of the calendar; correct the clock of this machine".into();
             return Err(LockError::InvalidTick { key, reason });
         };
-        if self.reports.is_some() {
-            rerun::extend(&mut window, self.manager, &key);
-        }
+        rerun::extend(
+            &mut window,
+            self.manager,
+            self.reports.as_ref().map(|_| key),
+        );
         Ok((window, window.is_open(now)))
     }
 

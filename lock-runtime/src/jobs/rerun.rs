@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::error::LockError;
 use crate::key::LockKey;
+use crate::lease::current;
 use crate::manager::{CHANGED_HERE, LockManager, ManagerInner};
 use crate::quorum::Window;
 use crate::quorum::reruns::{LIFE, Rerun, Reruns};
@@ -67,12 +68,16 @@ async fn change(
     Ok(())
 }
 
-/// The window stays open for as long as a request from within its period lasts.
-pub(super) fn extend(window: &mut Window, manager: &ManagerInner, key: &LockKey) {
-    if let Some(request) = manager.reruns.of(key)
-        && window.due <= request.asked
-    {
-        let ends = after(request.asked, LIFE).min(window.next);
-        window.closes = window.closes.max(ends);
+/// The window stays open for as long as a request from within its period lasts. A request for a job also covers the jobs inside it.
+/// `own`: the key of this job, if `repeat` has called it.
+pub(super) fn extend(window: &mut Window, manager: &ManagerInner, own: Option<LockKey>) {
+    let around = current::innermost();
+    let around = around.iter().flat_map(|lease| lease.chain());
+    let keys = around.map(|lease| lease.options.first_key()).chain(own);
+    for request in keys.filter_map(|key| manager.reruns.of(&key)) {
+        if window.due <= request.asked {
+            let ends = after(request.asked, LIFE).min(window.next);
+            window.closes = window.closes.max(ends);
+        }
     }
 }

@@ -79,8 +79,7 @@ impl LeaseInner {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
         let expiry = Arc::new(if options.redis_is_optional {
-            let most = options.extend.then(|| options.max_hold());
-            Expiry::sliding(acquired, options.ttl, most.unwrap_or(Some(options.ttl)))
+            Expiry::sliding(acquired, options.ttl)
         } else {
             Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold())
         });
@@ -220,12 +219,23 @@ impl LeaseInner {
 
     /// The marks of its key, until the lock is released.
     pub(crate) fn marks(&self) -> Option<Marks> {
-        self.state().grants.first()?.1.marks()
+        let (key, state) = (self.options.first_key(), self.state());
+        let mut grants = state.grants.iter();
+        grants.find(|(_, grant)| grant.key == key)?.1.marks()
     }
 
     /// The marks that functions without a table have left for its key.
     pub(crate) fn earlier_marks(&self) -> Option<Marks> {
         self.state().grants.first()?.1.earlier_marks()
+    }
+
+    /// The transaction has its rows. If these are its lock, `max_hold` counts from now.
+    pub(crate) fn holds_rows(&self) {
+        let options = &self.options;
+        let most = options.extend.then(|| options.max_hold());
+        if let (true, Some(most)) = (options.redis_is_optional, most.unwrap_or(Some(options.ttl))) {
+            self.expiry.end_after(self.quorum.runtime.now(), most);
+        }
     }
 
     /// Whether the nodes have granted it. Otherwise, it has `redis = optional`.

@@ -19,7 +19,7 @@ use crate::local_queue::Turn;
 use crate::options::LockOptions;
 use crate::quorum::expiry::End;
 use crate::quorum::{Grant, Quorum, Unconfirmed};
-use crate::telemetry::{CallMetrics, Loss};
+use crate::telemetry::{CALL_LINES, CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
 pub(crate) use nesting::TransactionTurn;
@@ -163,8 +163,8 @@ impl Lease {
             let (name, error) = (self.0.options.name, Redacted(&error));
             if self.0.has_succeeded() {
                 tracing::warn!(name, %error, "the last run is not known to enough lock nodes, so the job may run again too early");
-            } else {
-                tracing::warn!(name, %error, "lock release was not confirmed");
+            } else if let Some(left_out) = CALL_LINES.may_log(name, "not released") {
+                tracing::warn!(name, %error, left_out, "lock release was not confirmed");
             }
         }
     }

@@ -80,6 +80,7 @@ pub(crate) struct Needs {
     /// Callers that look for the same record share it.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
+    pub(crate) redis_is_optional: bool,
 }
 
 impl Needs {

@@ -16,6 +16,7 @@ use crate::quorum::{NotAcquired, Origin};
 use crate::util::time;
 
 const NEEDS: Needs = Needs {
+    redis_is_optional: false,
     ttl: Duration::from_secs(8),
     fenced: false,
     alone: true,

@@ -20,6 +20,8 @@ pub(super) enum Group {
     /// Their time is over.
     Overdue,
     LookingFor(Lookup),
+    /// They can continue in an outage.
+    WithoutRedis,
 }
 
 /// Their numbers are in the order in which they came.
@@ -34,6 +36,9 @@ impl Waiters {
         if let Some(lookup) = waiter.needs.lookup {
             self.groups.insert((Group::LookingFor(lookup), number));
         }
+        if waiter.needs.redis_is_optional {
+            self.groups.insert((Group::WithoutRedis, number));
+        }
         self.by_number.insert(number, waiter);
     }
 
@@ -46,6 +51,7 @@ impl Waiters {
     pub(super) fn remove(&mut self, number: u64) -> Option<Waiter> {
         let waiter = self.by_number.remove(&number)?;
         self.groups.remove(&(Group::Overdue, number));
+        self.groups.remove(&(Group::WithoutRedis, number));
         if let Some(lookup) = waiter.needs.lookup {
             self.groups.remove(&(Group::LookingFor(lookup), number));
         }

@@ -133,8 +133,10 @@ impl LockManager {
         LockRequest::new(Some(Arc::clone(&self.inner)), [key.into()].into())
     }
 
-    /// Starts a request for several locks: all or none. Their order does not matter, and callers with some keys in
-    /// common do not deadlock. While it waits for one key in this process, its earlier keys are busy for later callers.
+    /// Starts a request for several locks: all or none. Callers with some keys in common do not deadlock,
+    /// whatever their order. While it waits for one key in this process, its earlier keys are busy for later callers.
+    ///
+    /// **With `remember`, the first key gets the result.** So put the key of the request first, and do not pass a set.
     pub fn lock_all<K: Into<LockKey>>(&self, keys: impl IntoIterator<Item = K>) -> LockRequest {
         LockRequest::new(
             Some(Arc::clone(&self.inner)),

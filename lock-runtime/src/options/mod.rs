@@ -214,6 +214,7 @@ impl LockOptions {
             ttl: self.ttl,
             fenced: self.fenced,
             origin: self.origin,
+            redis_is_optional: self.redis_is_optional,
             // The nodes have to look for a record.
             alone: self.keys.len() == 1 && self.lookup().is_none(),
             lookup: self.lookup_at(key),

@@ -16,7 +16,7 @@ pub(crate) enum End {
 #[derive(Debug)]
 pub(crate) struct Expiry {
     start: Instant,
-    /// The end of the lease with all its renewals.
+    /// No renewal reaches further than this.
     max: u64,
     /// It never reports more remaining time than this.
     horizon: u64,
@@ -47,15 +47,23 @@ impl Expiry {
         }
     }
 
-    /// A lease that needs no renewal, because the database is its lock. It always has one TTL left, until `max_hold` is near.
-    pub(crate) fn sliding(start: Instant, ttl: Duration, max_hold: Option<Duration>) -> Self {
-        let max = max_hold.map_or(ENDED - 1, nanos);
+    /// A lease that needs no renewal, because the database is its lock. It always has one TTL left, until its end is near.
+    pub(crate) fn sliding(start: Instant, ttl: Duration) -> Self {
         Self {
             start,
-            max,
+            max: 0,
             horizon: nanos(ttl),
-            word: AtomicU64::new(max),
+            word: AtomicU64::new(ENDED - 1),
         }
+    }
+
+    /// Gives a sliding lease its `max_hold`.
+    pub(crate) fn end_after(&self, now: Instant, max_hold: Duration) {
+        let end = self.age(now).saturating_add(nanos(max_hold));
+        let limited = |word| (word < ENDED).then(|| end.min(word));
+        let _ = self
+            .word
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, limited);
     }
 
     /// The remaining time. Zero if the lease has ended.
@@ -76,7 +84,7 @@ impl Expiry {
     pub(crate) fn expire(&self, now: Instant) -> Option<End> {
         let is_over = |word| word < ENDED && word <= self.age(now);
         let word = self.word.load(Ordering::Acquire);
-        let loss = if word == self.max {
+        let loss = if word >= self.max {
             Loss::MaxHold
         } else {
             Loss::Expired

@@ -12,7 +12,7 @@ use crate::settings::Settings;
 use tools::Tools;
 
 const NO_DATABASE: &str =
-    "no database was looked at; if the function has `database`, set LOCK_DATABASE or --database";
+    "no database was looked at; if your functions have `database`, set LOCK_DATABASE or --database";
 
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Format {
@@ -95,6 +95,9 @@ pub(crate) async fn list(
     } else {
         print(&listing.to_string())?;
     }
+    if !format.json && !locks.has_database() {
+        warn(NO_DATABASE);
+    }
     for node in &listing.failed_nodes {
         warn(&format!("not searched: {node}"));
     }
@@ -111,6 +114,9 @@ pub(crate) async fn inspect(settings: &Settings, key: &str, format: Format) -> R
     let lock = tools.inspect(key).await?;
     let output = Output::of(&lock, settings);
     format.print(&output.text, &output.value)?;
+    if !format.json && !tools.has_database() {
+        warn(NO_DATABASE);
+    }
     let others = lock.permits.iter().map(|permit| &permit.status);
     let is_known = others
         .chain([&lock.status()])
@@ -128,7 +134,11 @@ pub(crate) async fn change(
     let lock = match change {
         Change::Rerun | Change::ClearResult => tools.inspect(&target.key).await?,
         // These must also work while the database is down.
-        Change::Release { .. } | Change::RunNow => tools.locks.inspect(&target.key).await?,
+        Change::RunNow => match tools.inspect(&target.key).await {
+            Ok(lock) => lock,
+            Err(_) => tools.locks.inspect(&target.key).await?,
+        },
+        Change::Release { .. } => tools.locks.inspect(&target.key).await?,
     };
     let mut output = Output::of(&lock, settings);
     let result = if target.yes {
@@ -253,6 +263,17 @@ async fn apply(
 
 async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Result<(), Exit> {
     let key = lock.key.as_str().escape_debug();
+    // The name of a server has its port or its path.
+    if lock
+        .nodes
+        .iter()
+        .all(|node| node.node.starts_with("memory") && !node.node.contains([':', '/']))
+    {
+        return Err(Exit::new(
+            USAGE,
+            "no replica can see a request in memory(); set LOCK_NODES to the servers of your services",
+        ));
+    }
     match tools.locks.request_run(&lock.key).await {
         Err(LockError::AlreadyDone { last_run, .. }) => {
             let fix = "to repeat it, use `rerun` without --now first";
@@ -263,7 +284,7 @@ async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Resul
         requested => requested?,
     }
     tools.locks.shutdown(std::time::Duration::ZERO).await;
-    if lock.last_run.is_none() {
+    if lock.last_run.is_none() && lock.nodes.iter().all(|node| node.fence.is_none()) {
         warn(&format!(
             "Redis knows no earlier run of {key}, so check the key and the prefix"
         ));

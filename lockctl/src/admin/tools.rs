@@ -90,13 +90,22 @@ fn pool(url: &str) -> Result<Pool, Exit> {
     use sqlx::postgres::PgConnectOptions;
     use sqlx::sqlite::SqliteConnectOptions;
 
+    // The server repeats both names in its errors. With a wrong separator, they would contain the password.
+    let has_plain_names = |options: &PgConnectOptions| {
+        let names = [
+            options.get_username(),
+            options.get_database().unwrap_or_default(),
+        ];
+        !names.iter().any(|name| name.contains([':', '&', '=', ' ']))
+    };
     let is_valid = match url.split_once(':') {
         Some(("postgres" | "postgresql", rest)) => {
             // An unescaped `/`, `?` or `#` ends the login early. The rest of the password would appear in errors, as a host or a database.
             let path = rest
                 .strip_prefix("//")
                 .map(|rest| rest.trim_start_matches(|it| !"/?#".contains(it)));
-            path.is_some_and(|path| !path.contains('@')) && url.parse::<PgConnectOptions>().is_ok()
+            path.is_some_and(|path| !path.contains('@'))
+                && url.parse().is_ok_and(|options| has_plain_names(&options))
         }
         Some(("sqlite", _)) => url.parse::<SqliteConnectOptions>().is_ok(),
         _ => false,

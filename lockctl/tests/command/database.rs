@@ -32,8 +32,13 @@ async fn it_shows_and_clears_the_table_even_while_redis_is_down() {
     let (site, postgres) = (site(), with_receipts());
     let lockctl = format!("LOCK_DATABASE='\"{}\"\r\n' lockctl", postgres.url());
     let with = format!("--database '{}'", postgres.url());
-    for command in ["clear-result paid --yes", "rerun job --yes"] {
-        let (_, errors) = site.assert(&format!("lockctl {command}"), 2);
+    for (command, status) in [
+        ("clear-result paid --yes", 2),
+        ("rerun job --yes", 2),
+        ("list", 0),
+        ("inspect k", 0),
+    ] {
+        let (_, errors) = site.assert(&format!("lockctl {command}"), status);
         assert!(errors.contains("no database was looked at"), "{errors}");
     }
     assert!(
@@ -149,6 +154,8 @@ fn no_message_and_no_child_process_gets_the_url() {
         format!("postgres://user:1/hunter2@{address}/shop"),
         format!("postgres://user:1?hunter2@{address}/shop"),
         format!("postgres://user:hunter2@{address}/shop?sslmode=hunter2"),
+        format!("postgres://user@{address}/shop&password=hunter2"),
+        format!("postgres://user%3Ahunter2@{address}/shop"),
         "host=127.0.0.1 password=hunter2".to_owned(),
     ];
     let lines = wrong.map(|url| (format!("lockctl --database '{url}' inspect k"), 64));
@@ -156,6 +163,7 @@ fn no_message_and_no_child_process_gets_the_url() {
         (format!("lockctl --database '{url}' inspect k"), 69),
         (format!("lockctl --database '{url}' check --json"), 1),
         (format!("lockctl check '{url}'"), 64),
+        (format!("lockctl list '{url}'"), 64),
         (format!("lockctl '{url}' check"), 64),
         (format!("$RUN --database '{url}' -- true"), 64),
         (format!("LOCK_DATABASE='{url}' lockctl --help"), 0),

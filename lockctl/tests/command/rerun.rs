@@ -5,7 +5,8 @@ use crate::site::Site;
 #[tokio::test]
 async fn it_starts_a_job_long_after_its_due_time() {
     let site = Site::start(3);
-    site.assert("$RUN -- true", 0);
+    site.assert("lockctl run --key other --ttl 60s -- true", 0);
+    site.assert("LOCK_NODES='memory()' lockctl rerun k --now --yes", 64);
     site.assert("lockctl rerun k --now", 2);
     assert!(site.json("inspect k", 0)["run_requested_ms"].is_null());
     let (_, warning) = site.assert("lockctl rerun k --now --yes", 0);

@@ -111,6 +111,20 @@ async fn a_request_ends_at_the_next_due_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_also_covers_the_jobs_inside() {
+    let locks = pod();
+    until("01 09:00").await;
+    let [outer, inner] = ["job", "inner"].map(|key| locks.lock(key).ttl(TTL).cron("0 3 * * *"));
+    spawn(locks.repeat(move || {
+        let inner = inner.clone();
+        outer.clone().run(|_| inner.run(|_| work()))
+    }));
+    locks.request_run("job").await.unwrap();
+    until("01 09:01").await;
+    assert_eq!(begun(), ["01 09:00"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn requests_are_bounded_and_only_for_cron() {
     let locks = pod();
     let requests = (0..256).map(|job| locks.request_run(format!("job:{job}")));

@@ -244,6 +244,47 @@ async fn a_caller_that_needs_redis_gets_no_lock_from_one_that_had_none() {
 }
 
 #[tokio::test]
+async fn a_caller_that_waits_for_redis_lets_it_pass() {
+    let ((_postgres, db), fleet) = (start().await, Fleet::start(1));
+    let locks = fleet.patient_manager().await;
+    fleet.servers()[0].kill();
+    tokio::select! {
+        biased;
+        ended = locks.lock("account").ttl(TTL).wait_forever().acquire() => panic!("{ended:?}"),
+        booked = deposit(account(&locks, TTL).wait(DEADLINE), &db) => assert_eq!(booked.unwrap(), 0),
+    }
+}
+
+#[tokio::test]
+async fn max_hold_begins_after_the_wait_for_the_rows() {
+    let ((_postgres, db), ttl) = (start().await, 4 * SECOND);
+    let open = Open::begin(account(&alone(), TTL), &db).await;
+    let (lock, db) = (account(&alone(), ttl).wait(HOUR).max_hold(ttl), db.clone());
+    let waiting = tokio::spawn(async move { deposit(lock, &db).await });
+    lock_tests::stays(ttl + SECOND, "it waits", || !waiting.is_finished()).await;
+    open.finish().await.unwrap();
+    assert_eq!(waiting.await.unwrap().unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_replay_leaves_the_mark_of_its_second_key() {
+    let (db, locks) = (sqlite().await, alone());
+    let pay = locks.lock("pay").ttl(TTL).remember(HOUR);
+    let failed =
+        pay.run(|lease| async move { lease.point_of_no_return().await.err().map(drop).ok_or(()) });
+    failed.await.unwrap().unwrap_err();
+    for _ in 0..2 {
+        let lock = locks.lock_all(["refund", "pay"]).ttl(TTL).fenced(true);
+        let lock = lock.remember(HOUR).request(&1).transaction(&db);
+        lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+            .await
+            .unwrap()
+            .unwrap();
+    }
+    assert!(locks.inspect("pay").await.unwrap().doubt.is_some());
+}
+
+#[tokio::test]
 async fn the_database_ends_a_pause_after_the_ttl_and_the_error_says_so() {
     let (postgres, db) = start().await;
     let ((began, has_begun), (end, may_end)) = (oneshot::channel(), oneshot::channel());

@@ -60,6 +60,8 @@ impl LockRequest {
     /// Stores an `Ok` value as JSON for this time. A later call with this key returns it, and its closure does not run.
     /// Errors are not stored. The closure runs as with [`finish_on_cancel`](Self::finish_on_cancel).
     ///
+    /// Several keys need a transaction and a `request`. The first key gets the result, so each retry must begin with the same key.
+    ///
     /// Needs the feature `remember`.
     ///
     /// ```

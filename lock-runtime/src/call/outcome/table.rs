@@ -42,6 +42,7 @@ impl<D: Database> Outcome for Table<'_, D> {
             lease.found_rows_busy.store(is_busy, Ordering::Release);
             match claimed.map_err(NotRun::Error)? {
                 Claimed::Open(open, rows) => {
+                    lease.holds_rows();
                     let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
                     Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
                 }

@@ -68,6 +68,11 @@ impl Turn {
         self.with_queue(|queue| queue.waiters.first_of(Group::Overdue).is_some())
     }
 
+    /// Whether a caller with `redis = optional` waits for it.
+    pub(crate) fn delays_optional_call(&self) -> bool {
+        self.with_queue(|queue| queue.waiters.first_of(Group::WithoutRedis).is_some())
+    }
+
     /// An attempt has failed. Callers whose time is over get this error.
     pub(crate) fn record_failure(&self, error: &LockError) {
         self.answer(error, |queue| queue.error = Some(error.clone()));

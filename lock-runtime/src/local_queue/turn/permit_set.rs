@@ -184,6 +184,7 @@ impl PermitSet {
     /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
     pub(in crate::local_queue) fn stand_back(&self) -> Option<Turn> {
         let needs = Needs {
+            redis_is_optional: false,
             ttl: Duration::ZERO,
             fenced: false,
             alone: true,

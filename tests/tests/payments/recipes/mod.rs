@@ -201,6 +201,7 @@ async fn the_documented_upgrade_keeps_the_payments_of_the_earlier_recipes() {
         .unwrap();
     postgres.query(&step.split_once("```").unwrap().0.replace("shop:", ""));
     let _process = service.start().await;
+    assert_eq!(service.status("3:booked", 900).await, Some(422));
     for (payment, _, status) in payments {
         assert_eq!(service.retry(payment).await.unwrap().0, status, "{payment}");
         assert_eq!(

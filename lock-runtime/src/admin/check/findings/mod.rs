@@ -187,7 +187,7 @@ impl Findings {
                 None,
                 (Severity::Problem, Kind::NoQuorum),
                 format!("available votes: {voting}, required: {needed}"),
-                "no lock can be acquired: guarded functions return NoQuorum and do not run",
+                "no lock can be acquired: guarded functions return NoQuorum and do not run, unless they have redis = optional",
                 "follow the fixes for the nodes below",
             );
         } else if self.all_are_new {
