@@ -136,6 +136,8 @@ fn rare_schedules_break_no_promise() {
         JOBS + 6_300,
         // One node gets a record twice, and the others lose it.
         JOBS + 35_768,
+        // Two renewals in a row are confirmed in the last millisecond of the lease.
+        PERMITS + 48_423,
     ] {
         assert_none_failed(&run_all(&(seed..seed + 1)).1, PRINTED_LINES);
     }

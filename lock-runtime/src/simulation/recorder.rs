@@ -63,6 +63,8 @@ struct HeldLock {
     checked_at: u64,
     /// The client got a message in the last millisecond of the lease. It may have renewed the lease.
     maybe_renewed: bool,
+    /// When the client last got a message.
+    message_at: Option<u64>,
 }
 
 impl HeldLock {
@@ -243,6 +245,7 @@ impl Recorder {
                 lease: Arc::downgrade(lease),
                 checked_at: now,
                 maybe_renewed: false,
+                message_at: None,
             });
         }
         (first..self.locks.len()).collect()
@@ -270,7 +273,8 @@ impl Recorder {
             }
             if lock.valid_until < now + remaining {
                 lock.valid_until = now + remaining;
-                lock.maybe_renewed = false;
+                // The client may not yet have read a message of this millisecond.
+                lock.maybe_renewed = remaining == 1 && lock.message_at == Some(now);
             }
             self.check_validity(id);
         }
@@ -335,9 +339,9 @@ impl Recorder {
 
     /// A running client has received a message.
     pub(super) fn message_received(&mut self, client: usize, at: u64) {
-        for lock in &mut self.locks {
-            let is_last_moment = lock.ended_at.is_none() && lock.valid_until == at + 1;
-            lock.maybe_renewed |= lock.client == client && is_last_moment;
+        for lock in self.locks.iter_mut().filter(|lock| lock.client == client) {
+            lock.maybe_renewed |= lock.ended_at.is_none() && lock.valid_until == at + 1;
+            lock.message_at = Some(at);
         }
     }
 
