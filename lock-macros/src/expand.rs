@@ -3,6 +3,7 @@
 mod call;
 mod check;
 mod settings;
+mod warnings;
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote, quote_spanned};
@@ -19,6 +20,7 @@ use crate::unguarded::without_lock;
 use self::call::Call;
 use self::check::check;
 use self::settings::settings;
+use self::warnings::warnings;
 
 /// Expands the attribute. After an error, the item is generated without its lock, so that the rest of the file still
 /// compiles.
@@ -194,8 +196,8 @@ fn guarded(args: &Args, function: &str, output: &Output, content: &GuardedBody<'
     let lease = lease.map(|name| lease_binding(name, &krate));
     let transaction = args.options.transaction.as_ref().map(transaction_binding);
     let block = body.block();
-    let inner =
-        quote_spanned!(generated_at(body.span())=> #type_hint #captures #lease #transaction #block);
+    let warnings = warnings(&args.options, &block.stream());
+    let inner = quote_spanned!(generated_at(body.span())=> #type_hint #captures #lease #transaction #warnings #block);
     // The compiler reports here if a parameter was moved before. It names the parameter only in code that is not
     // generated.
     let inner = body.with_content(inner);

@@ -152,6 +152,7 @@ pub mod __private {
     pub use crate::call::{
         ErrorText, Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease,
     };
+    pub use crate::database::given::{AsDatabase, Given};
     pub use crate::key::IntoKey;
     pub use crate::manager::{LockManager, request};
 

@@ -4,6 +4,7 @@
 //! same by hand. Both need the table of [`create_table`].
 //!
 //! With the feature `sqlx-08` or `sqlx-09`, a `PgPool`, a `SqlitePool` and an `AnyPool` of that version are a [`Database`].
+//! For PostgreSQL, `sea-orm-2` adds the `DatabaseConnection` of `SeaORM`, and `diesel-async-010` adds the pools of diesel-async.
 //!
 //! # The rule
 //!
@@ -18,6 +19,6 @@
 pub use crate::call::DatabaseRequest;
 pub use crate::call::TransactionRequest;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-pub use crate::database::sqlx::{Unprepared, unprepared};
+pub use crate::database::drivers::sqlx::{Unprepared, unprepared};
 pub use crate::database::table::{CREATE_TABLE, create_table};
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session, SharedDatabase};

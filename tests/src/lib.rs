@@ -12,6 +12,8 @@
 pub mod allocator;
 pub mod cancel;
 pub mod conflicts;
+#[cfg(feature = "drivers")]
+pub mod drivers;
 pub mod effort;
 pub mod http;
 pub mod leftovers;

@@ -44,7 +44,13 @@ impl Call<'_> {
             || quote_spanned!(mixed=> #krate::__private::Nodes),
             |database| self.table(database),
         );
+        let import = self
+            .options
+            .database
+            .as_ref()
+            .map(|_| quote_spanned!(mixed=> use #krate::__private::AsDatabase as _;));
         quote_spanned! {mixed=>
+            #import
             let __lock_codec = #codec;
             let (__lock_store, __lock_connection) = match __lock_guard.begin(#outcome, &__lock_codec).await {
                 #krate::__private::Ok(#krate::__private::Begun::Open(__lock_open)) => __lock_open,
@@ -61,7 +67,11 @@ impl Call<'_> {
 
     fn table(&self, database: &Expr) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
-        let database = quote_spanned!(generated_at(database.span())=> &(#database));
+        let at = generated_at(database.span());
+        // The temporary references end with the arm, so they take no room in the future.
+        let database = quote_spanned! {at=>
+            match &(#database) { __lock_given => (&&&&&&&#krate::__private::Given(__lock_given)).__lock_pool() }
+        };
         if self.options.transaction.is_none() {
             return quote_spanned!(mixed=> #krate::__private::results_in(#database));
         }
@@ -142,7 +152,9 @@ impl Call<'_> {
     fn is_success(&self) -> TokenStream {
         let (mixed, krate) = (Span::mixed_site(), self.krate);
         let value = quote_spanned!(mixed=> __lock_value);
-        if self.stores() {
+        if self.options.transaction.is_some() && self.options.remember.is_none() {
+            self.output.call(krate, ("Commits", "commits"), value)
+        } else if self.stores() {
             quote_spanned!(mixed=> #krate::__private::core::result::Result::is_ok(#value))
         } else if self.options.is_job() {
             self.output.call(krate, ("JobResult", "is_success"), value)

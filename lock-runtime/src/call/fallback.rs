@@ -238,3 +238,20 @@ pub fn error_text<E: 'static>(error: &E) -> String {
         .or_else(|| text::<&str>(error))
         .unwrap_or_else(|| format!("an error of the type `{}`", type_name::<E>()))
 }
+
+/// The return type of a function with `transaction`.
+#[diagnostic::on_unimplemented(
+    message = "with `transaction`, `Ok` commits and `Err` rolls back: return `Result<T, E>`, where `E: From<LockError>`",
+    label = "`{Self}` is no `Result`"
+)]
+pub trait Commits {
+    /// Whether this value commits.
+    fn commits(&self) -> bool;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T, E> Commits for Result<T, E> {
+    fn commits(&self) -> bool {
+        self.is_ok()
+    }
+}

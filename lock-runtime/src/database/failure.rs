@@ -95,7 +95,7 @@ const FIX_DOWN: &str = "check that the database runs, and that its pool has a fr
 const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";
 const FIX_UNKNOWN: &str = "look in the database before you repeat the work";
 pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`, its role or a setting of a row-level policy, restore that before it returns";
-const FIX_TABLE: &str = "call `transaction::create_table` at startup, or put `transaction::CREATE_TABLE` into a migration";
+const FIX_TABLE: &str = "call `transaction::create_table` at startup, or copy `migrations/lock_claims_v1.sql` of `lock-runtime` into your migrations";
 const FIX_GRANT: &str =
     "run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user";
 const FIX_POOLER: &str = "behind a pooler without prepared statements, such as PgBouncer, write `database = unprepared(&pool)`";

@@ -2,15 +2,21 @@
 
 pub(crate) mod claim;
 pub(crate) mod commit;
+#[cfg(any(
+    feature = "diesel-async-010",
+    feature = "sea-orm-2",
+    feature = "sqlx-08",
+    feature = "sqlx-09"
+))]
+pub(crate) mod drivers;
 pub(crate) mod failure;
+pub(crate) mod given;
 pub(crate) mod limits;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
 pub(crate) mod row;
 pub(crate) mod rows;
-#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-pub(crate) mod sqlx;
 mod statements;
 pub(crate) mod table;
 mod tries;
@@ -18,11 +24,11 @@ mod tries;
 use std::fmt;
 use std::sync::Arc;
 
-/// A pool of connections to PostgreSQL or SQLite. `docs/transactions.md` has a recipe for another driver than sqlx.
+/// A pool of connections to PostgreSQL or SQLite. `docs/transactions.md` lists the drivers, and has a recipe for another one.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the `database` of a lock",
-    label = "this must be a pool, or a reference to one",
-    note = "for a pool of sqlx, enable the feature `sqlx-08` or `sqlx-09` of `lock-runtime`, whichever is your version",
+    label = "this must be a pool, or dereference to one",
+    note = "enable the feature of `lock-runtime` for your driver and its version: `sqlx-08`, `sqlx-09`, `sea-orm-2` or `diesel-async-010`",
     note = "for another driver, implement `lock_runtime::transaction::Database`"
 )]
 pub trait Database: Sync {
@@ -113,11 +119,11 @@ impl<D: Database + Send> Database for Arc<D> {
 
 /// A [`Database`] that a call can keep while its function runs. `database` without `transaction` needs that.
 ///
-/// The pools of sqlx have this trait, and so has each `Database` in an [`Arc`].
+/// The pools of all features have this trait, and so has each `Database` in an [`Arc`].
 #[diagnostic::on_unimplemented(
     message = "without `transaction`, `{Self}` cannot be the `database` of a lock",
     label = "the call keeps this pool while its function runs",
-    note = "for a pool of sqlx, enable the feature `sqlx-08` or `sqlx-09` of `lock-runtime`, whichever is your version",
+    note = "enable the feature of `lock-runtime` for your driver and its version: `sqlx-08`, `sqlx-09`, `sea-orm-2` or `diesel-async-010`",
     note = "for another driver, implement `lock_runtime::transaction::Database`, and put the pool into an `Arc`"
 )]
 pub trait SharedDatabase {

@@ -3,7 +3,7 @@
 use super::failure::Cause;
 use super::{Database, DatabaseError, Dialect, Session};
 
-/// Creates the table, in PostgreSQL and in SQLite. Copy it into a migration, or call [`create_table`].
+/// Creates the table, in PostgreSQL and in SQLite. Copy the file `migrations/lock_claims_v1.sql`, which has the same text, or call [`create_table`].
 ///
 /// The user of the service needs `SELECT`, `INSERT`, `UPDATE` and `DELETE` on it.
 pub const CREATE_TABLE: &str = concat!(

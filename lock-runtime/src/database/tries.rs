@@ -74,7 +74,14 @@ pub(super) async fn open<D: Database, O: Opening>(
         };
         let cause = Cause::of(&error);
         let may_repeat = match cause {
-            Cause::Contention | Cause::Locked | Cause::Aborted => true,
+            Cause::Contention | Cause::Locked | Cause::Aborted => {
+                // A driver may close a connection that is dropped in a transaction.
+                drop(answered(
+                    limits.limited(session.rollback()).await,
+                    &mut session,
+                ));
+                true
+            }
             // The database ends a claim whose future is not polled for so long.
             Cause::Down => quorum.runtime.since(connected) >= limits.ttl,
             Cause::ReadOnly => {

@@ -93,3 +93,24 @@ async fn a_method_is_restarted_on_the_same_value() {
     let shared = spawn(leader.run_with(Arc::new(Billing::default()), Billing::relay));
     assert!(matches!(shared.await, Ok(Ok(3))));
 }
+
+#[async_trait::async_trait]
+trait Invoices {
+    async fn send(&self) -> Result<(), LockError>;
+}
+
+#[async_trait::async_trait]
+impl Invoices for Billing {
+    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *")]
+    async fn send(&self) -> Result<(), LockError> {
+        self.count().await;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closure_calls_a_method_under_async_trait() {
+    start(|locks| spawn(locks.repeat_with(Billing::default(), async |b: &Billing| b.send().await)));
+    until("02 12:00").await;
+    assert_eq!(begun(), ["01 03:00", "02 03:00"]);
+}

@@ -3,10 +3,37 @@
 macro_rules! tests {
     ($module:ident, $sqlx:ident) => {
         mod $module {
-            use crate::transactions::{HOUR, TTL, alone};
+            use crate::transactions::{Done, HOUR, TTL, alone};
             use lock_runtime::LockError;
             use lock_runtime::transaction::{create_table, unprepared};
             use lock_tests::Postgres;
+
+            struct Sqlx;
+
+            impl lock_tests::drivers::Driver for Sqlx {
+                type Pool = $sqlx::PgPool;
+
+                async fn pool(url: &str, connections: u32) -> Self::Pool {
+                    let options =
+                        $sqlx::postgres::PgPoolOptions::new().max_connections(connections);
+                    options.acquire_timeout(TTL / 3).connect_lazy(url).unwrap()
+                }
+
+                fn execute(tx: &mut $sqlx::PgConnection, sql: String) -> Done<'_> {
+                    let done = $sqlx::Executor::execute(tx, &*sql.leak());
+                    Box::pin(async { done.await.map(drop).map_err(|error| error.to_string()) })
+                }
+
+                fn nested(tx: &mut $sqlx::PgConnection, sql: String) -> Done<'_> {
+                    Box::pin(async {
+                        let mut nested = $sqlx::Connection::begin(tx).await.unwrap();
+                        Self::execute(&mut nested, sql).await?;
+                        nested.commit().await.map_err(|error| error.to_string())
+                    })
+                }
+            }
+
+            lock_tests::driver_tests!(suite, Sqlx);
 
             macro_rules! commits_once {
                 ($pool:expr, $database:expr) => {

@@ -10,7 +10,9 @@ mod operator;
 mod optional;
 mod other_driver;
 mod pool;
+mod recipes;
 mod rule;
+mod shapes;
 mod storm;
 mod turns;
 
@@ -23,6 +25,8 @@ use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
+
+type Done<'a> = futures_util::future::BoxFuture<'a, Result<(), String>>;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {

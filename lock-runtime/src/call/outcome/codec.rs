@@ -25,12 +25,20 @@ use digest::digest;
 pub struct Codec<W, T> {
     view: fn(&W) -> &T,
     wrap: fn(T) -> W,
+    // With these, only `new` needs serde's traits. So the compiler reports a type without them once.
+    encode: fn(&Self, &W, &LeaseInner) -> Json,
+    decode: fn(&Self, &[u8]) -> Result<W, String>,
 }
 
 impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     /// `view` and `wrap` convert between the two types.
     pub fn new(view: fn(&W) -> &T, wrap: fn(T) -> W) -> Self {
-        Self { view, wrap }
+        Self {
+            view,
+            wrap,
+            encode: Self::encode,
+            decode: Self::decode,
+        }
     }
 
     fn encode(&self, value: &W, lease: &LeaseInner) -> Json {
@@ -72,7 +80,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 }
 
-impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
+impl<W, T> Replay for Codec<W, T> {
     type Value = W;
 
     /// Requests are only compared if both calls have one, so a rollout can add `request`.
@@ -83,7 +91,7 @@ impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
             return Err(LockError::Conflict { key });
         }
         let value = match content.kind {
-            Kind::Value => self.decode(&content.payload).map_err(|error| {
+            Kind::Value => (self.decode)(self, &content.payload).map_err(|error| {
                 format!(
                     "{error}; make the type read old results, for example with `#[serde(default)]`"
                 )
@@ -106,9 +114,9 @@ impl<W, T: Serialize + DeserializeOwned> Replay for Codec<W, T> {
     }
 }
 
-impl<W, T: Serialize + DeserializeOwned, E> super::Stores<Result<W, E>> for Codec<W, T> {
+impl<W, T, E> super::Stores<Result<W, E>> for Codec<W, T> {
     fn write(&self, output: &Result<W, E>, lease: &LeaseInner) -> Option<Json> {
-        Some(self.encode(output.as_ref().ok()?, lease))
+        Some((self.encode)(self, output.as_ref().ok()?, lease))
     }
 
     fn output(&self, options: &LockOptions, content: &Content) -> Option<Result<W, E>> {
@@ -128,6 +136,7 @@ fn differ<T: Serialize>(one: &T, other: &T) -> bool {
     message = "`remember` cannot store the value of a function that returns `{Self}`",
     label = "a later call gets this value from Redis",
     note = "return `Result<T, E>` or `Result<Json<T>, E>`, where `T` has `#[derive(Serialize, Deserialize)]` and borrows nothing",
+    note = "if an alias hides `Json`, write the type without that alias",
     note = "for another response, put the attribute on a function that returns `T`, and build the response in its caller"
 )]
 pub trait Storable {

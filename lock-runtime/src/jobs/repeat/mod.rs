@@ -86,7 +86,7 @@ impl LockManager {
     /// # }
     /// ```
     ///
-    /// For a method with parameters, pass `async |billing: &Billing| billing.remind(30).await`. That closure cannot capture
+    /// For a method with parameters or under `#[async_trait]`, pass `async |billing: &Billing| billing.remind(30).await`. That closure cannot capture
     /// variables. For those, or for `self: Arc<Self>`, write `repeat(move || billing.clone().remind(days))`.
     pub fn repeat_with<S, T, M, R>(&self, value: S, method: M) -> Repeat
     where

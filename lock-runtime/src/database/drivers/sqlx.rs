@@ -1,6 +1,8 @@
 //! The pools of sqlx. Its crate `sqlx-core` has no driver, and only that crate can begin a transaction on an owned connection
 //! and keep it.
 
+use crate::database::{Database, DatabaseError, Session, SharedDatabase};
+
 /// A pool of sqlx whose statements have no names. Created by [`unprepared`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -14,6 +16,43 @@ pub fn unprepared<P>(pool: &P) -> Unprepared<'_, P> {
     Unprepared(pool)
 }
 
+/// A session of sqlx, in any version.
+pub trait Prepares: Session {
+    #[must_use]
+    fn unprepared(self) -> Self;
+}
+
+#[diagnostic::do_not_recommend]
+impl<P: Database<Session: Prepares>> Database for Unprepared<'_, P> {
+    type Session = P::Session;
+
+    async fn connect(&self) -> Result<P::Session, DatabaseError> {
+        self.0.connect().await.map(Prepares::unprepared)
+    }
+}
+
+/// The same with its own handle of the pool.
+#[derive(Debug)]
+pub struct UnpreparedPool<P>(P);
+
+#[diagnostic::do_not_recommend]
+impl<P: Database<Session: Prepares>> Database for UnpreparedPool<P> {
+    type Session = P::Session;
+
+    async fn connect(&self) -> Result<P::Session, DatabaseError> {
+        self.0.connect().await.map(Prepares::unprepared)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<P: SharedDatabase<Shared: Database<Session: Prepares>>> SharedDatabase for Unprepared<'_, P> {
+    type Shared = UnpreparedPool<P::Shared>;
+
+    fn share(&self) -> Self::Shared {
+        UnpreparedPool(self.0.share())
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Idle,
@@ -23,9 +62,6 @@ enum Progress {
     /// The connection is closed.
     Discarded,
 }
-
-/// How long the rollback of a dropped session may take. After that, its connection counts as silent.
-const CLEAN_UP: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// `$statement` converts the text of `BEGIN`. `$arguments` is the bound for the arguments of a query.
 macro_rules! implement {
@@ -44,7 +80,8 @@ macro_rules! implement {
         use $sqlx::types::Type;
         use futures_util::future::BoxFuture;
 
-        use super::{CLEAN_UP, Progress, Unprepared};
+        use super::{Prepares, Progress};
+        use crate::database::drivers::CLEAN_UP;
         use crate::database::limits::in_two_waits;
         use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
@@ -157,14 +194,10 @@ macro_rules! implement {
             }
         }
 
-        #[diagnostic::do_not_recommend]
-        impl<DB: Bytes> Database for Unprepared<'_, Pool<DB>> {
-            type Session = Pooled<DB>;
-
-            async fn connect(&self) -> Result<Pooled<DB>, DatabaseError> {
-                let mut session = Database::connect(self.0).await?;
-                session.is_prepared = false;
-                Ok(session)
+        impl<DB: Bytes> Prepares for Pooled<DB> {
+            fn unprepared(mut self) -> Self {
+                self.is_prepared = false;
+                self
             }
         }
 
@@ -174,27 +207,6 @@ macro_rules! implement {
 
             fn share(&self) -> Self {
                 self.clone()
-            }
-        }
-
-        #[derive(Debug)]
-        pub struct UnpreparedPool<DB: Bytes>(Pool<DB>);
-
-        #[diagnostic::do_not_recommend]
-        impl<DB: Bytes> Database for UnpreparedPool<DB> {
-            type Session = Pooled<DB>;
-
-            async fn connect(&self) -> Result<Pooled<DB>, DatabaseError> {
-                Database::connect(&Unprepared(&self.0)).await
-            }
-        }
-
-        #[diagnostic::do_not_recommend]
-        impl<DB: Bytes> SharedDatabase for Unprepared<'_, Pool<DB>> {
-            type Shared = UnpreparedPool<DB>;
-
-            fn share(&self) -> UnpreparedPool<DB> {
-                UnpreparedPool(self.0.clone())
             }
         }
 

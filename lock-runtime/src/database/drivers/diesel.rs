@@ -1,0 +1,276 @@
+//! The pools of diesel-async.
+//!
+//! Its connection knows whether it is in a transaction, so a nested one of the function becomes a savepoint.
+
+use std::ops::DerefMut;
+
+use diesel::pg::Pg;
+use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
+use diesel::result::{ConnectionError, Error, QueryResult};
+use diesel::sql_types::Binary;
+use diesel_async_010::pooled_connection::{PoolError, bb8, deadpool};
+use diesel_async_010::{
+    AnsiTransactionManager, AsyncConnection, AsyncPgConnection, RunQueryDsl, SimpleAsyncConnection,
+    TransactionManager,
+};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::CLEAN_UP;
+use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
+
+/// A connection that is taken from one of the two pools.
+pub trait Taken: DerefMut<Target = AsyncPgConnection> + Send + 'static {
+    fn close(self);
+}
+
+/// This pool would only notice a broken connection when it hands it out again. Until then, its rows would stay locked.
+impl Taken for deadpool::Object<AsyncPgConnection> {
+    fn close(self) {
+        drop(Self::take(self));
+    }
+}
+
+impl Taken for bb8::PooledConnection<'static, AsyncPgConnection> {
+    fn close(mut self) {
+        AnsiTransactionManager::transaction_manager_status_mut(&mut *self).set_in_error();
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Idle,
+    Open,
+    /// A step that begins or ends a transaction has not finished, or the connection is silent.
+    Unknown,
+}
+
+/// It closes its connection when it is dropped, unless that is in no transaction.
+struct Checkout<C: Taken> {
+    connection: Option<C>,
+    state: Progress,
+}
+
+impl<C: Taken> Checkout<C> {
+    fn connection(&mut self) -> &mut AsyncPgConnection {
+        match &mut self.connection {
+            Some(connection) => connection,
+            None => unreachable!("only `drop` takes the connection"),
+        }
+    }
+
+    /// Ends the transaction with all its savepoints. If the server refuses a commit, it has rolled back.
+    async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        self.state = Progress::Unknown;
+        let ended = self.connection().batch_execute(sql).await;
+        let ended = ended.map_err(|error| convert(&error));
+        if !ended.as_ref().is_err_and(|error| error.code.is_none()) {
+            *self.connection().transaction_state() = AnsiTransactionManager::default();
+            self.state = Progress::Idle;
+        }
+        ended
+    }
+}
+
+impl<C: Taken> Drop for Checkout<C> {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection.take_if(|_| self.state != Progress::Idle) {
+            connection.close();
+        }
+    }
+}
+
+#[expect(missing_debug_implementations, reason = "it has no name outside")]
+pub struct DieselSession<C: Taken>(Checkout<C>);
+
+impl<C: Taken> DieselSession<C> {
+    fn new(connection: C) -> Self {
+        Self(Checkout {
+            connection: Some(connection),
+            state: Progress::Idle,
+        })
+    }
+}
+
+impl<C: Taken> Session for DieselSession<C> {
+    type Connection = AsyncPgConnection;
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn connection(&mut self) -> &mut AsyncPgConnection {
+        self.0.connection()
+    }
+
+    async fn query(
+        &mut self,
+        sql: &'static str,
+        parameters: &[&[u8]],
+    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        let rows = Text { sql, parameters }
+            .load::<Vec<u8>>(self.connection())
+            .await;
+        Ok(rows.map_err(|error| convert(&error))?.into_iter().next())
+    }
+
+    async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        self.0.state = Progress::Unknown;
+        let begun = AnsiTransactionManager::begin_transaction_sql(self.connection(), sql).await;
+        // A test transaction keeps its connection. With a new one, the next call would really commit.
+        if matches!(begun, Err(diesel::result::Error::AlreadyInTransaction)) {
+            self.0.state = Progress::Idle;
+        }
+        begun.map_err(|error| convert(&error))?;
+        self.0.state = Progress::Open;
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), DatabaseError> {
+        let status = AnsiTransactionManager::transaction_manager_status_mut(self.connection());
+        if !matches!(status.transaction_depth(), Ok(Some(depth)) if depth.get() == 1) {
+            return Err(DatabaseError::new(
+                Some("25000"),
+                "the function has left a savepoint open",
+            ));
+        }
+        self.0.end("COMMIT").await
+    }
+
+    async fn rollback(&mut self) -> Result<(), DatabaseError> {
+        match self.0.state {
+            Progress::Open => self.0.end("ROLLBACK").await,
+            Progress::Idle | Progress::Unknown => Ok(()),
+        }
+    }
+
+    async fn commit_and_begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        self.0.state = Progress::Unknown;
+        let begun = self.connection().batch_execute(sql).await;
+        begun.map_err(|error| convert(&error))?;
+        self.0.state = Progress::Open;
+        Ok(())
+    }
+
+    fn discard(&mut self) {
+        self.0.state = Progress::Unknown;
+    }
+}
+
+/// The connection only returns to its pool after the rollback, so a statement that still runs keeps its place there.
+impl<C: Taken> Drop for DieselSession<C> {
+    fn drop(&mut self) {
+        if let (Progress::Open, Ok(runtime)) = (self.0.state, Handle::try_current()) {
+            let mut taken = Checkout {
+                connection: self.0.connection.take(),
+                state: Progress::Open,
+            };
+            runtime.spawn(async move { drop(timeout(CLEAN_UP, taken.end("ROLLBACK")).await) });
+        }
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl Database for deadpool::Pool<AsyncPgConnection> {
+    type Session = DieselSession<deadpool::Object<AsyncPgConnection>>;
+
+    async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+        self.get()
+            .await
+            .map(DieselSession::new)
+            .map_err(|error| match error {
+                deadpool::PoolError::Backend(error) => not_connected(&error),
+                other => DatabaseError::new(None, other.to_string()),
+            })
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl Database for bb8::Pool<AsyncPgConnection> {
+    type Session = DieselSession<bb8::PooledConnection<'static, AsyncPgConnection>>;
+
+    async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+        self.get_owned()
+            .await
+            .map(DieselSession::new)
+            .map_err(|error| match error {
+                bb8::RunError::User(error) => not_connected(&error),
+                other @ bb8::RunError::TimedOut => DatabaseError::new(None, other.to_string()),
+            })
+    }
+}
+
+macro_rules! shared {
+    ($($pool:ident),+) => {$(
+        #[diagnostic::do_not_recommend]
+        impl SharedDatabase for $pool::Pool<AsyncPgConnection> {
+            type Shared = Self;
+
+            fn share(&self) -> Self {
+                self.clone()
+            }
+        }
+    )+};
+}
+
+shared!(bb8, deadpool);
+
+/// A statement of ours. Unlike `sql_query`, it is prepared once for each connection, and its column needs no name.
+struct Text<'a> {
+    sql: &'static str,
+    parameters: &'a [&'a [u8]],
+}
+
+impl Query for Text<'_> {
+    type SqlType = Binary;
+}
+
+impl diesel::query_dsl::RunQueryDslSupport for Text<'_> {}
+
+impl QueryId for Text<'_> {
+    type QueryId = ();
+
+    const HAS_STATIC_QUERY_ID: bool = false;
+}
+
+impl QueryFragment<Pg> for Text<'_> {
+    /// Diesel numbers the parameters itself, so each use of one is a parameter of its own.
+    fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
+        let mut parts = self.sql.split('$');
+        out.push_sql(parts.next().unwrap_or_default());
+        for part in parts {
+            let rest = part.trim_start_matches(|it: char| it.is_ascii_digit());
+            let number = part
+                .strip_suffix(rest)
+                .and_then(|digits| digits.parse::<usize>().ok());
+            let parameter = number.and_then(|number| self.parameters.get(number.checked_sub(1)?));
+            let missing = || Error::QueryBuilderError("a parameter is missing".into());
+            out.push_bind_param::<Binary, _>(parameter.ok_or_else(missing)?)?;
+            out.push_sql(rest);
+        }
+        Ok(())
+    }
+}
+
+fn not_connected(error: &PoolError) -> DatabaseError {
+    match error {
+        PoolError::ConnectionError(ConnectionError::CouldntSetupConfiguration(error))
+        | PoolError::QueryError(error) => convert(error),
+        PoolError::ConnectionError(other) => DatabaseError::new(None, other.to_string()),
+    }
+}
+
+fn convert(error: &Error) -> DatabaseError {
+    match error {
+        Error::DatabaseError(_, answer) => {
+            let code = answer.sqlstate().map(|code| code.to_string());
+            DatabaseError::new(code.as_deref(), answer.message())
+        }
+        // Otherwise, the commit would make the work of a test permanent.
+        Error::AlreadyInTransaction => DatabaseError::new(
+            Some("25001"),
+            "the pool has a connection in a transaction; do not use `begin_test_transaction`",
+        ),
+        other => DatabaseError::new(None, other.to_string()),
+    }
+}

@@ -1,0 +1,144 @@
+//! The `DatabaseConnection` of `SeaORM`.
+//!
+//! Its only way to keep a connection is a `DatabaseTransaction`, which sends its own `BEGIN`, and a `ROLLBACK` when it is dropped.
+//! PostgreSQL warns of a `BEGIN` inside a transaction, and of a `ROLLBACK` outside of one. So a session is always in a transaction.
+//! Between two of ours, that one is empty.
+
+use sea_orm_2::{
+    ConnAcquireErr, ConnectionTrait, DatabaseConnection, DatabaseConnectionType,
+    DatabaseTransaction, DbBackend, DbErr, RuntimeErr, Statement, TransactionTrait,
+};
+use sqlx_core_09::rt::{spawn, timeout};
+
+use super::CLEAN_UP;
+use crate::database::limits::in_two_waits;
+use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
+
+#[derive(Debug)]
+pub struct SeaSession {
+    transaction: Option<DatabaseTransaction>,
+    is_discarded: bool,
+}
+
+#[diagnostic::do_not_recommend]
+impl Database for DatabaseConnection {
+    type Session = SeaSession;
+
+    async fn connect(&self) -> Result<SeaSession, DatabaseError> {
+        if !matches!(
+            self.inner,
+            DatabaseConnectionType::SqlxPostgresPoolConnection(_)
+        ) {
+            return Err(DatabaseError::new(
+                Some("0A000"),
+                "with SeaORM, only a pool for PostgreSQL is supported",
+            ));
+        }
+        let pool = self.get_postgres_connection_pool();
+        let is_queued = pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections();
+        let wait = |time| async move { timeout(time, self.begin()).await.ok() };
+        let begun = in_two_waits(pool.options().get_acquire_timeout(), is_queued, wait).await;
+        let begun = begun.unwrap_or(Err(DbErr::ConnectionAcquire(ConnAcquireErr::Timeout)));
+        Ok(SeaSession {
+            transaction: Some(begun.map_err(|error| convert(&error))?),
+            is_discarded: false,
+        })
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl SharedDatabase for DatabaseConnection {
+    type Shared = Self;
+
+    fn share(&self) -> Self {
+        self.clone()
+    }
+}
+
+impl SeaSession {
+    /// Sends a text that ends one transaction and begins another.
+    async fn send(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        let sent = self.connection().execute_unprepared(sql).await;
+        sent.map(drop).map_err(|error| convert(&error))
+    }
+}
+
+impl Session for SeaSession {
+    type Connection = DatabaseTransaction;
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn connection(&mut self) -> &mut DatabaseTransaction {
+        match &mut self.transaction {
+            Some(transaction) => transaction,
+            None => unreachable!("only `drop` takes the transaction"),
+        }
+    }
+
+    async fn query(
+        &mut self,
+        sql: &'static str,
+        parameters: &[&[u8]],
+    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        let values = parameters.iter().map(|bytes| bytes.to_vec().into());
+        let statement = Statement::from_sql_and_values(DbBackend::Postgres, sql, values);
+        let rows = self.connection().query_all_raw(statement).await;
+        let first =
+            rows.and_then(|rows| rows.first().map(|row| row.try_get_by_index(0)).transpose());
+        first.map_err(|error| convert(&error))
+    }
+
+    /// Most texts begin by committing a transaction that the pool has left open. Here, one is always open.
+    async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        let begin = sql.strip_prefix("BEGIN; COMMIT; ").unwrap_or(sql);
+        self.send(&format!("COMMIT; {begin}")).await
+    }
+
+    async fn commit(&mut self) -> Result<(), DatabaseError> {
+        let committed = self.send("COMMIT; BEGIN").await;
+        // PostgreSQL skips the rest of the text after an error.
+        if committed.as_ref().is_err_and(|error| error.code.is_some()) {
+            drop(self.send("BEGIN").await);
+        }
+        committed
+    }
+
+    /// A nested transaction that fails to begin ends ours too, and then `SeaORM` would not end another one. In that case, this opens none.
+    async fn rollback(&mut self) -> Result<(), DatabaseError> {
+        self.send("ROLLBACK AND CHAIN").await
+    }
+
+    async fn commit_and_begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        self.send(sql).await
+    }
+
+    fn discard(&mut self) {
+        self.is_discarded = true;
+    }
+}
+
+/// `SeaORM` cannot close one connection, so the server has to do it.
+impl Drop for SeaSession {
+    fn drop(&mut self) {
+        if let Some(transaction) = self.transaction.take().filter(|_| self.is_discarded) {
+            spawn(async move {
+                let close = transaction.execute_unprepared(
+                    "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())",
+                );
+                drop(timeout(CLEAN_UP, close).await);
+            });
+        }
+    }
+}
+
+fn convert(error: &DbErr) -> DatabaseError {
+    if let DbErr::Conn(cause) | DbErr::Exec(cause) | DbErr::Query(cause) = error
+        && let RuntimeErr::SqlxError(cause) = cause
+        && let Some(refusal) = cause.as_database_error()
+    {
+        return DatabaseError::new(refusal.code().as_deref(), refusal.message());
+    }
+    DatabaseError::new(None, error.to_string())
+}

@@ -1,0 +1,1 @@
+CREATE TABLE bookings (id bigserial PRIMARY KEY, payment bigint NOT NULL);

@@ -1,0 +1,140 @@
+//! The drivers of `SeaORM` and diesel-async pass the tests of all drivers.
+
+mod leftovers;
+mod recipes;
+mod sqlx_test;
+
+use std::time::Duration;
+
+use diesel_async::pooled_connection::{AsyncDieselConnectionManager, bb8, deadpool};
+use diesel_async::{AsyncConnection, AsyncPgConnection, SimpleAsyncConnection};
+use lock_tests::drivers::Driver;
+use lock_tests::{Postgres, driver_tests};
+use sea_orm::{
+    ConnectOptions, ConnectionTrait, DatabaseConnection, DatabaseTransaction, TransactionTrait,
+};
+
+const PATIENCE: Duration = Duration::from_secs(10);
+
+type Done<'a> = futures_util::future::BoxFuture<'a, Result<(), String>>;
+
+struct SeaOrm;
+
+impl Driver for SeaOrm {
+    type Pool = DatabaseConnection;
+
+    async fn pool(url: &str, connections: u32) -> DatabaseConnection {
+        let mut options = ConnectOptions::new(url);
+        options
+            .max_connections(connections)
+            .acquire_timeout(PATIENCE)
+            .connect_lazy(true);
+        sea_orm::Database::connect(options).await.unwrap()
+    }
+
+    fn execute(tx: &mut DatabaseTransaction, sql: String) -> Done<'_> {
+        Box::pin(async move {
+            tx.execute_unprepared(&sql)
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
+        })
+    }
+
+    fn nested(tx: &mut DatabaseTransaction, sql: String) -> Done<'_> {
+        Box::pin(async {
+            let mut nested = tx.begin().await.unwrap();
+            Self::execute(&mut nested, sql).await?;
+            nested.commit().await.map_err(|error| error.to_string())
+        })
+    }
+}
+
+/// tokio-postgres would also try the host name, although the URL has a socket.
+fn manager(url: &str) -> AsyncDieselConnectionManager<AsyncPgConnection> {
+    AsyncDieselConnectionManager::new(url.replace("localhost:5432", ""))
+}
+
+macro_rules! diesel_driver {
+    ($driver:ident, $pool:ident, |$url:ident, $connections:ident| $build:expr) => {
+        struct $driver;
+
+        impl Driver for $driver {
+            type Pool = $pool::Pool<AsyncPgConnection>;
+
+            async fn pool($url: &str, $connections: u32) -> Self::Pool {
+                $build
+            }
+
+            fn execute(tx: &mut AsyncPgConnection, sql: String) -> Done<'_> {
+                Box::pin(async move {
+                    tx.batch_execute(&sql)
+                        .await
+                        .map_err(|error| error.to_string())
+                })
+            }
+
+            fn nested(tx: &mut AsyncPgConnection, sql: String) -> Done<'_> {
+                Box::pin(async move {
+                    let nested = tx.transaction(async move |tx| tx.batch_execute(&sql).await);
+                    nested.await.map_err(|error| error.to_string())
+                })
+            }
+        }
+    };
+}
+
+diesel_driver!(Deadpool, deadpool, |url, connections| {
+    let builder = deadpool::Pool::builder(manager(url));
+    builder.max_size(connections as usize).build().unwrap()
+});
+
+diesel_driver!(Bb8, bb8, |url, connections| {
+    let builder = bb8::Pool::builder().max_size(connections);
+    builder
+        .connection_timeout(PATIENCE)
+        .build_unchecked(manager(url))
+});
+
+driver_tests!(sea_orm_2, SeaOrm);
+driver_tests!(diesel_with_deadpool, Deadpool);
+driver_tests!(diesel_with_bb8, Bb8);
+
+#[tokio::test]
+async fn the_queries_of_each_orm_take_the_transaction() {
+    let postgres = Postgres::start();
+    postgres.query("CREATE TABLE bookings (id bigint PRIMARY KEY)");
+    postgres.query(lock_runtime::transaction::CREATE_TABLE);
+    let (sea, diesel) = (
+        SeaOrm::pool(&postgres.url(), 1).await,
+        Deadpool::pool(&postgres.url(), 1).await,
+    );
+    let locks = lock_runtime::LockManager::in_memory();
+    for _ in 0..2 {
+        locks
+            .scope(recipes::with_sea_orm(sea.clone(), 1))
+            .await
+            .unwrap();
+        locks
+            .scope(recipes::with_diesel(diesel.clone(), 2))
+            .await
+            .unwrap();
+    }
+    assert_eq!(postgres.query("SELECT sum(id) FROM bookings"), "3");
+}
+
+/// `#[sqlx::test]` reads its server from a variable, so it gets a process of its own.
+#[test]
+fn the_recipe_for_a_test_passes_without_redis() {
+    let postgres = Postgres::start();
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = test
+        .arg("sqlx_test::")
+        .env("DATABASE_URL", postgres.url())
+        .output()
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
+        "{output:?}"
+    );
+}

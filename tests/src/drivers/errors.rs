@@ -1,0 +1,84 @@
+//! Each error has its kind and its fix. They come from the SQLSTATE, so the language of the server does not matter.
+
+use super::{COUNTS, Driver, assert_no_warning, book_and, lock, start};
+use crate::processes::Peer;
+use lock_runtime::LockError;
+use lock_runtime::transaction::create_table;
+use std::time::Duration;
+
+async fn assert_fails<D: Driver>(pool: &D::Pool, sql: &'static str, status: u16, text: &str) {
+    let error = book_and::<D>(lock("k"), pool, sql).await.expect_err(text);
+    assert!(error.to_string().contains(text), "{sql}: {error}");
+    assert_eq!(error.http_status(), status, "{error}");
+}
+
+/// A missing permission, policy or table, a server that is read-only, and one that is down.
+pub async fn each_fault_of_the_setup_names_its_fix<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    postgres.query("CREATE USER guest; CREATE USER reader SUPERUSER; ALTER USER reader SET default_transaction_read_only = on");
+    let of = async |user| D::pool(&postgres.url().replace("tests@", user), 1).await;
+    let (guest, reader) = (of("guest@").await, of("reader@").await);
+    assert_fails::<D>(&guest, "SELECT 1", 500, "GRANT").await;
+    postgres.query("GRANT ALL ON lock_claims_v1 TO guest; ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
+    assert_fails::<D>(&guest, "SELECT 1", 500, "CREATE POLICY").await;
+    assert_fails::<D>(&reader, "SELECT 1", 503, "primary").await;
+    // The read-only connection is closed, so a new one reaches the new primary.
+    postgres.query("ALTER USER reader RESET default_transaction_read_only");
+    book_and::<D>(lock("k"), &reader, "SELECT 1")
+        .await
+        .expect("it may write");
+    postgres.query("DROP TABLE lock_claims_v1");
+    assert_fails::<D>(&pool, "SELECT 1", 500, "create_table").await;
+    let refusal = create_table(&guest).await.expect_err("it may not");
+    assert!(refusal.to_string().contains("migration"), "{refusal}");
+    create_table(&pool).await.expect("it may");
+    assert_no_warning(&postgres);
+    drop(postgres);
+    assert_fails::<D>(&pool, "SELECT 1", 503, "check that the database runs").await;
+}
+
+/// A failed statement or commit, a transaction that the body has ended, and a connection that breaks.
+pub async fn each_fault_of_a_transaction_has_its_error<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    postgres.query("CREATE TABLE at_commit (code text)");
+    postgres.query("CREATE FUNCTION run() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN EXECUTE NEW.code; RETURN NULL; END'");
+    postgres.query("CREATE CONSTRAINT TRIGGER run AFTER INSERT ON at_commit INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION run()");
+    let raises = "INSERT INTO at_commit VALUES ('DO $$ BEGIN RAISE EXCEPTION ''Zugriff misslungen'' USING ERRCODE = ''40001''; END $$')";
+    let breaks = "INSERT INTO at_commit VALUES ('SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(60)')";
+    assert_fails::<D>(&pool, "SELECT 1 / 0", 500, "ignored a failed statement").await;
+    assert_fails::<D>(&pool, "SET LOCAL search_path = other", 500, "search_path").await;
+    assert_no_warning(&postgres);
+    assert_fails::<D>(&pool, raises, 503, "call the function again").await;
+    assert_fails::<D>(&pool, "ROLLBACK", 500, "has ended early").await;
+    assert_fails::<D>(
+        &pool,
+        "SELECT pg_terminate_backend(pg_backend_pid())",
+        503,
+        "rolled back",
+    )
+    .await;
+    assert_fails::<D>(&pool, breaks, 500, "may have succeeded").await;
+    book_and::<D>(lock("k"), &pool, "SELECT 1")
+        .await
+        .expect("the pool works again");
+    assert_eq!(postgres.query(COUNTS), "1|1");
+}
+
+/// The call is busy, and has used the same connection for all its tries.
+pub async fn a_locked_row_costs_no_connection<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    let mut holder = Peer::start(postgres.client());
+    holder.write_line("BEGIN; INSERT INTO lock_claims_v1 (key, owner) VALUES ('k', '');");
+    holder.expect("BEGIN").await;
+    holder.expect("INSERT 0 1").await;
+    let sessions = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend' AND application_name <> 'psql'";
+    let before = postgres.query(sessions);
+    let waiting = lock("k").wait(Duration::from_secs(1)).redis_is_optional();
+    let ended = book_and::<D>(waiting, &pool, "SELECT 1").await;
+    assert!(matches!(ended, Err(LockError::Busy { .. })), "{ended:?}");
+    book_and::<D>(lock("other"), &pool, "SELECT 1")
+        .await
+        .expect("its row is free");
+    assert_eq!(postgres.query(sessions), before);
+    assert_no_warning(&postgres);
+}

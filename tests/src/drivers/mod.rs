@@ -1,0 +1,104 @@
+//! The tests that each driver of PostgreSQL has to pass. Implement [`Driver`], and call [`driver_tests!`](crate::driver_tests).
+//!
+//! Each test starts its own server. Its callers share no lock, so only the table keeps them apart.
+
+pub mod errors;
+pub mod rule;
+
+use crate::Postgres;
+use futures_util::future::BoxFuture;
+use lock_runtime::transaction::{Database, Session, create_table};
+use lock_runtime::{LockError, LockManager, LockRequest};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What a function gets as `tx`.
+pub type Connection<D> = <<<D as Driver>::Pool as Database>::Session as Session>::Connection;
+
+/// What the tests need to know about a driver. Its errors are text.
+pub trait Driver: 'static {
+    /// The value of `database`.
+    type Pool: Database + Send + 'static;
+
+    /// A pool with at most so many connections. It must not connect yet, and should wait for a connection for at most ten seconds.
+    fn pool(url: &str, connections: u32) -> impl Future<Output = Self::Pool>;
+
+    /// Runs one statement in the transaction.
+    fn execute(tx: &mut Connection<Self>, sql: String) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Runs one statement in a nested transaction of the driver. That one commits if the statement succeeds, and rolls back otherwise.
+    fn nested(tx: &mut Connection<Self>, sql: String) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// Declares all tests for a [`Driver`], in a module of this name: `driver_tests!(my_driver, MyDriver);`. It needs `tokio` with its macros.
+#[macro_export]
+macro_rules! driver_tests {
+    ($module:ident, $driver:ty) => {
+        mod $module {
+            use super::*;
+
+            $crate::driver_tests!(@each $driver:
+                rule::callers_without_a_lock_commit_once
+                rule::callers_with_optional_redis_lose_no_body
+                rule::one_call_passes_its_point_of_no_return
+                rule::a_call_can_be_cancelled_at_each_await
+                rule::a_nested_transaction_is_a_savepoint
+                rule::a_commit_waits_for_the_standby
+                errors::each_fault_of_the_setup_names_its_fix
+                errors::each_fault_of_a_transaction_has_its_error
+                errors::a_locked_row_costs_no_connection
+            );
+        }
+    };
+    (@each $driver:ty: $($group:ident::$test:ident)+) => {$(
+        #[tokio::test]
+        async fn $test() {
+            Box::pin($crate::drivers::$group::$test::<$driver>()).await;
+        }
+    )+};
+}
+
+const TTL: Duration = Duration::from_secs(30);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// No row lock protects what this has read.
+const BOOK: &str = "INSERT INTO ledger SELECT count(*) FROM ledger, pg_sleep(0.002)";
+
+/// The rows of the ledger, and how many of them have seen all earlier ones.
+const COUNTS: &str = "SELECT count(*), count(DISTINCT rows_before) FROM ledger";
+
+async fn start<D: Driver>(connections: u32) -> (Postgres, Arc<D::Pool>) {
+    let postgres = Postgres::start();
+    postgres.query("CREATE TABLE ledger (rows_before bigint)");
+    let pool = D::pool(&postgres.url(), connections).await;
+    create_table(&pool).await.expect("the table is created");
+    (postgres, Arc::new(pool))
+}
+
+fn lock(key: &str) -> LockRequest {
+    LockManager::in_memory().lock(key).ttl(TTL)
+}
+
+/// Books a row, and ignores the outcome of one more statement.
+async fn book_and<D: Driver>(
+    lock: LockRequest,
+    pool: &D::Pool,
+    sql: &'static str,
+) -> Result<(), LockError> {
+    let booked = lock.transaction(pool).run(move |tx, _| {
+        Box::pin(async move {
+            D::execute(tx, BOOK.to_owned()).await?;
+            drop(D::execute(tx, sql.to_owned()).await);
+            Ok::<_, String>(())
+        })
+    });
+    booked
+        .await
+        .map(|booked| booked.expect("the row is booked"))
+}
+
+#[track_caller]
+fn assert_no_warning(postgres: &Postgres) {
+    let log = postgres.log();
+    assert!(!log.contains("WARNING"), "{log}");
+}

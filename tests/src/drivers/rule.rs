@@ -1,0 +1,169 @@
+//! Work commits once, whatever happens to its call.
+
+use super::{BOOK, COUNTS, Driver, HOUR, TTL, assert_no_warning, book_and, lock, start};
+use crate::{DEADLINE, dropped_after, eventually};
+use futures_util::future::join_all;
+use lock_runtime::transaction::Isolation;
+use lock_runtime::{LockError, LockManager};
+use std::time::Duration;
+
+/// Returns the caller whose body has committed.
+async fn pay<D: Driver>(
+    pool: &D::Pool,
+    payment: usize,
+    caller: usize,
+    is_optional: bool,
+) -> Result<usize, String> {
+    let lock = LockManager::in_memory().lock_all([format!("pay:{payment}"), "account".to_owned()]);
+    let lock = lock.ttl(TTL).wait(HOUR).remember(HOUR).request(&payment);
+    let mut lock = lock.stop_on_cancel().transaction(pool);
+    if is_optional {
+        lock = lock.redis_is_optional();
+    }
+    if caller % 2 == 1 {
+        lock = lock.isolation(Isolation::RepeatableRead);
+    }
+    let paid = lock.run(move |tx, _| {
+        Box::pin(async move { D::execute(tx, BOOK.to_owned()).await.map(|()| caller) })
+    });
+    Ok(paid.await.map_err(|error| error.to_string())??.value)
+}
+
+async fn four_callers<D: Driver>(is_optional: bool) {
+    let (postgres, pool) = start::<D>(4).await;
+    let caller = async |caller| {
+        let (mut answers, mut pause) = (Vec::new(), 1);
+        // So many claims also delete expired rows.
+        while answers.len() < 40 {
+            match pay::<D>(&pool, answers.len(), caller, is_optional).await {
+                Ok(answer) => {
+                    answers.push(answer);
+                    pause = 1;
+                }
+                Err(error) => {
+                    let is_displaced = error.contains("rolled back");
+                    assert!(is_displaced && !is_optional, "{error}");
+                    pause = (pause * 2).min(2000);
+                    tokio::time::sleep(Duration::from_millis(fastrand::u64(..pause))).await;
+                }
+            }
+        }
+        answers
+    };
+    let answers = join_all((0..4).map(caller)).await;
+    assert!(answers.iter().all(|own| *own == answers[0]), "{answers:?}");
+    assert_eq!(postgres.query(COUNTS), "40|40");
+    assert_no_warning(&postgres);
+}
+
+/// They displace each other, but each payment commits once, and has seen all earlier ones.
+pub async fn callers_without_a_lock_commit_once<D: Driver>() {
+    four_callers::<D>(false).await;
+}
+
+/// They wait for each other.
+pub async fn callers_with_optional_redis_lose_no_body<D: Driver>() {
+    four_callers::<D>(true).await;
+}
+
+/// A pool of one connection is enough for marks and results.
+pub async fn one_call_passes_its_point_of_no_return<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    let pay = async |key, provider: &'static str| {
+        let paid = lock(key)
+            .remember(HOUR)
+            .database(&pool)
+            .run(move |lease| async move {
+                lease
+                    .point_of_no_return()
+                    .await
+                    .map_err(|error| error.to_string())?;
+                if provider == "refuses" {
+                    lease.nothing_happened().await.expect("the database runs");
+                }
+                provider
+                    .starts_with("charge")
+                    .then(|| provider.to_owned())
+                    .ok_or(provider.to_owned())
+            });
+        paid.await
+            .expect("the database runs")
+            .map_or_else(|error| error, |paid| paid.value)
+    };
+    for (key, provider, expected) in [
+        ("a", "refuses", "refuses"),
+        ("a", "charge 1", "charge 1"),
+        ("a", "charge 2", "charge 1"),
+        ("b", "is silent", "is silent"),
+        ("b", "charge 3", "in doubt"),
+    ] {
+        let answer = pay(key, provider).await;
+        assert!(answer.contains(expected), "{answer}");
+    }
+    let listing = LockManager::in_memory()
+        .with_database(&pool)
+        .list("b", 9)
+        .await;
+    assert!(listing.expect("the database runs").locks[0].doubt.is_some());
+    assert_no_warning(&postgres);
+}
+
+/// The cancelled call keeps no row, and leaves no open transaction in the pool.
+pub async fn a_call_can_be_cancelled_at_each_await<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    let other = D::pool(&postgres.url(), 1).await;
+    let mut payments = 0;
+    for is_optional in [false, true] {
+        for polls in 1..=200 {
+            payments += 1;
+            let ended = dropped_after(polls, pay::<D>(&pool, payments, 0, is_optional)).await;
+            // The other pool comes first, because the first one may only clean up at its next use.
+            let first = pay::<D>(&other, payments, 2, true).await;
+            assert_eq!(pay::<D>(&pool, payments, 4, is_optional).await, first);
+            assert!(first.is_ok(), "{first:?}");
+            if ended.is_some() {
+                break;
+            }
+        }
+    }
+    assert!((8..400).contains(&payments), "{payments}");
+    assert_eq!(postgres.query(COUNTS), format!("{payments}|{payments}"));
+}
+
+/// Its commit does not end the transaction of the call, and its rollback undoes only its own work.
+pub async fn a_nested_transaction_is_a_savepoint<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    for (commits, expected) in [(false, "0|0"), (true, "2|2")] {
+        let call = lock("k").transaction(&pool).run(move |tx, _| {
+            Box::pin(async move {
+                D::nested(tx, BOOK.to_owned()).await?;
+                D::nested(tx, "SELECT 1 / 0".to_owned())
+                    .await
+                    .expect_err("it fails");
+                D::execute(tx, BOOK.to_owned()).await?;
+                commits.then_some(()).ok_or(String::new())
+            })
+        });
+        assert_eq!(call.await.expect("the database runs").is_ok(), commits);
+        assert_eq!(postgres.query(COUNTS), expected);
+    }
+    assert_no_warning(&postgres);
+}
+
+/// The claim skips the disk and the standby, but the commit of the work must not.
+pub async fn a_commit_waits_for_the_standby<D: Driver>() {
+    let (mut primary, pool) = start::<D>(1).await;
+    primary.synchronous_standby().stop();
+    let mut call = std::pin::pin!(book_and::<D>(lock("k"), &pool, "SELECT 1"));
+    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    tokio::select! {
+        ended = &mut call => panic!("it has not waited: {ended:?}"),
+        () = eventually(DEADLINE, "the commit waits", || primary.query(waits) == "1") => {}
+    }
+    primary.stop();
+    let ended = call.await;
+    assert!(
+        matches!(ended, Err(LockError::CommitUnknown { .. })),
+        "{ended:?}"
+    );
+}

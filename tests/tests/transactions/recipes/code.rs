@@ -1,0 +1,72 @@
+use std::time::Duration;
+
+use anyhow::Result;
+use lock_runtime::{LockError, distributed_lock};
+use sqlx::{Acquire, Connection, PgPool, Postgres, Transaction};
+
+async fn with_transaction(tx: &mut Transaction<'_, Postgres>) -> Result<()> {
+    sqlx::query("INSERT INTO ledger DEFAULT VALUES")
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}
+
+/// An `async fn` with this bound is not `Send` for the compiler.
+#[expect(clippy::manual_async_fn)]
+fn generic<'a, 'c, A>(db: A) -> impl Future<Output = Result<()>> + Send + 'a
+where
+    A: Acquire<'c, Database = Postgres> + Send + 'a,
+{
+    async move {
+        let mut connection = db.acquire().await?;
+        sqlx::query("INSERT INTO ledger DEFAULT VALUES")
+            .execute(&mut *connection)
+            .await?;
+        Ok(())
+    }
+}
+
+#[distributed_lock(key = "k", ttl = "8s", on_cancel = finish, database = pool, transaction = tx)]
+pub(super) async fn moved(pool: PgPool, commits: bool) -> Result<()> {
+    sqlx::query("INSERT INTO ledger DEFAULT VALUES")
+        .execute(&mut *tx)
+        .await?;
+    let mut nested = Connection::begin(tx).await?;
+    with_transaction(&mut nested).await?;
+    nested.commit().await?;
+    generic(&mut *tx).await?;
+    anyhow::ensure!(commits);
+    Ok(())
+}
+
+/// Its callers share no key, so they conflict in the database.
+#[distributed_lock(key = "transfer:{id}", ttl = "30s", database = db, transaction = tx, isolation = serializable)]
+async fn transfer(db: &PgPool, id: i64) -> Result<()> {
+    let count = sqlx::query_scalar("SELECT count(*) FROM ledger");
+    let before: i64 = count.fetch_one(&mut *tx).await?;
+    let insert = sqlx::query("INSERT INTO ledger (rows_before) VALUES ($1)");
+    insert.bind(before).execute(tx).await?;
+    Ok(())
+}
+
+/// Nothing was committed. The error comes from a statement of the body, or from the commit.
+fn may_repeat(error: &anyhow::Error) -> bool {
+    let refusal = error
+        .downcast_ref()
+        .and_then(sqlx::Error::as_database_error);
+    let code = refusal.and_then(sqlx::error::DatabaseError::code);
+    matches!(code.as_deref(), Some("40001" | "40P01"))
+        || matches!(error.downcast_ref(), Some(LockError::RolledBack { .. }))
+}
+
+pub async fn transfer_until_it_commits(db: &PgPool, id: i64) -> Result<()> {
+    for attempt in 0..20 {
+        match transfer(db, id).await {
+            Err(error) if may_repeat(&error) => {}
+            ended => return ended,
+        }
+        let pause = fastrand::u64(..=10 << attempt.min(7));
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+    }
+    transfer(db, id).await
+}
