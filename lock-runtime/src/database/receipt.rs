@@ -28,6 +28,10 @@ pub(crate) enum Receipt {
 }
 
 #[derive(Clone)]
+#[cfg_attr(
+    not(feature = "remember"),
+    allow(dead_code, reason = "it is for results")
+)]
 pub(crate) struct Mark {
     pub(super) request_hash: Option<Box<[u8]>>,
     pub(crate) age: Duration,

@@ -225,6 +225,7 @@ impl LeaseInner {
     }
 
     /// The marks that functions without a table have left for its key.
+    #[cfg(feature = "remember")]
     pub(crate) fn earlier_marks(&self) -> Option<Marks> {
         self.state().grants.first()?.1.earlier_marks()
     }

@@ -23,6 +23,7 @@ use crate::telemetry::{CALL_LINES, CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
 pub(crate) use nesting::TransactionTurn;
+#[cfg(feature = "remember")]
 pub(crate) use no_return::MarkTable;
 pub(crate) use renewer::Renewers;
 pub(crate) use result::Chosen;

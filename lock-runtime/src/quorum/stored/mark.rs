@@ -42,6 +42,10 @@ impl Grant {
     }
 
     /// All marks of its key, for a function whose own mark is in the table. The owner has no lock, so it can store none.
+    #[cfg_attr(
+        not(feature = "remember"),
+        allow(dead_code, reason = "it is for results")
+    )]
     pub(crate) fn earlier_marks(&self) -> Option<Marks> {
         let token = self.quorum.tokens.fresh(None).ok()?;
         let stranger = Ownership::new(Arc::clone(&self.owner.key), token);
@@ -101,6 +105,10 @@ impl Marks {
     }
 
     /// The age of a mark, if there is one. A mark that counts is on a majority, so each majority of answers has it.
+    #[cfg_attr(
+        not(feature = "remember"),
+        allow(dead_code, reason = "it is for results")
+    )]
     pub(crate) async fn look(&self) -> Result<Option<Duration>, LockError> {
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
             has_majority(replies) || doubt(replies).is_some()
