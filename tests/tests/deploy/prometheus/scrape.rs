@@ -33,11 +33,12 @@ struct Service {
 }
 
 impl Service {
-    async fn start(folder: &Path, nodes: &str) -> Self {
+    async fn start(folder: &Path, nodes: &str, flags: &[&str]) -> Self {
         let mut command = example("payments");
         command
             .env("LOCK_NODES", nodes)
             .args(["--listen", "127.0.0.1:0", "--stock", "1000"])
+            .args(flags)
             .arg("--database")
             .arg(database(folder));
         let mut process = Peer::start(command);
@@ -105,7 +106,7 @@ for line in sys.stdin:
     }
 }
 
-/// Two processes of the service on five lock nodes, with Prometheus.
+/// Two processes of the service on five lock nodes, with Prometheus. Only the second one depends on Redis.
 struct Deployment {
     fleet: Fleet,
     services: [Service; 2],
@@ -122,8 +123,8 @@ impl Deployment {
         let folder = TempDir::with_prefix("lock-tests-").expect("a temporary directory");
         let nodes = fleet.lock_nodes();
         let (first, second, exporter) = tokio::join!(
-            Service::start(folder.path(), &nodes),
-            Service::start(folder.path(), &nodes),
+            Service::start(folder.path(), &nodes, &[]),
+            Service::start(folder.path(), &nodes, &["--lock-only"]),
             RedisExporter::start(),
         );
         let services = [first, second];
@@ -218,9 +219,9 @@ impl Deployment {
 
     /// Another client overwrites the lock of a running order.
     async fn lose_a_lock(&mut self) {
-        let [first, _] = &self.services;
+        let [_, second] = &self.services;
         self.database.lock().await;
-        let order = first.send_order().await;
+        let order = second.send_order().await;
         self.wait_until_locked().await;
         for node in self.fleet.servers() {
             node.command::<()>(&["SET", KEY, "another client", "PX", "60000"]);
@@ -236,7 +237,7 @@ impl Deployment {
         .await;
     }
 
-    /// Three of five nodes hang during an order. Its release is not confirmed, and new orders fail.
+    /// Three of five nodes hang during an order. Its release is not confirmed, and new orders that depend on Redis fail.
     async fn lose_the_quorum(&mut self) {
         let [first, second] = &self.services;
         self.database.lock().await;
