@@ -97,6 +97,8 @@ async fn a_method_is_restarted_on_the_same_value() {
 #[async_trait::async_trait]
 trait Invoices {
     async fn send(&self) -> Result<(), LockError>;
+
+    async fn lead(&self, term: Term) -> u64;
 }
 
 #[async_trait::async_trait]
@@ -106,6 +108,18 @@ impl Invoices for Billing {
         self.count().await;
         Ok(())
     }
+
+    async fn lead(&self, term: Term) -> u64 {
+        self.fence(term).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closure_leads_with_a_method_under_async_trait() {
+    let lead = async |b: &Billing, term: Term| b.lead(term).await;
+    let leader = pod().lead("billing").ttl(TTL);
+    let fence = spawn(leader.run_with(Billing::default(), lead)).await;
+    assert!(matches!(fence, Ok(Ok(1..))), "{fence:?}");
 }
 
 #[tokio::test(start_paused = true)]
