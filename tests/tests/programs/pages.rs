@@ -136,6 +136,8 @@ fn every_documented_message_exists() {
         .filter(|text| !is_from_redis(text))
         .map(str::to_owned);
     let from_rustc = [
+        "cannot find value tx",
+        "is not general enough",
         "use of moved value",
         "future cannot be sent between threads safely",
     ];
