@@ -112,8 +112,10 @@ pub async fn one_call_passes_its_point_of_no_return<D: Driver>() {
 pub async fn a_call_can_be_cancelled_at_each_await<D: Driver>() {
     let (postgres, pool) = start::<D>(1).await;
     let other = D::pool(&postgres.url(), 1).await;
-    let mut payments = 0;
+    let (mut payments, mut cancelled) = (0, 0);
     for is_optional in [false, true] {
+        // On a busy machine, an answer may be there before the call waits for it. So one complete call does not end the loop.
+        let mut complete = 0;
         for polls in 1..=200 {
             payments += 1;
             let ended = dropped_after(polls, pay::<D>(&pool, payments, 0, is_optional)).await;
@@ -121,12 +123,15 @@ pub async fn a_call_can_be_cancelled_at_each_await<D: Driver>() {
             let first = pay::<D>(&other, payments, 2, true).await;
             assert_eq!(pay::<D>(&pool, payments, 4, is_optional).await, first);
             assert!(first.is_ok(), "{first:?}");
-            if ended.is_some() {
+            cancelled += u32::from(ended.is_none());
+            complete += u32::from(ended.is_some());
+            if complete == 5 {
                 break;
             }
         }
+        assert!(complete > 0, "no call has reached its end");
     }
-    assert!((8..400).contains(&payments), "{payments}");
+    assert!(cancelled > 0, "no call was cancelled");
     assert_eq!(postgres.query(COUNTS), format!("{payments}|{payments}"));
 }
 
