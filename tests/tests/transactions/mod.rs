@@ -5,6 +5,7 @@ mod drivers;
 mod durability;
 mod enclosing;
 mod errors;
+mod inside;
 mod memory;
 mod operator;
 mod optional;

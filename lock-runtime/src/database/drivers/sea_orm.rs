@@ -105,7 +105,8 @@ impl Session for SeaSession {
         committed
     }
 
-    /// A nested transaction that fails to begin ends ours too, and then `SeaORM` would not end another one. In that case, this opens none.
+    /// If a nested transaction fails to begin, `SeaORM` ends ours too. A new one would then stay open in the pool.
+    /// So this uses `AND CHAIN`, which only opens a transaction if one was open.
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         self.send("ROLLBACK AND CHAIN").await
     }

@@ -78,18 +78,10 @@ impl Marks {
     ) -> Result<(), LockError> {
         let mut unconfirmed = PendingMark(Some(self.clone()), life);
         self.quorum.withdrawals.send_now(&self.quorum, &self.key);
-        let (token, cleared) = (self.token, self.cleared);
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
             is_stored(replies) || doubt(replies).is_some()
         });
-        self.send(
-            &inbox,
-            Action::Mark {
-                token,
-                cleared,
-                life,
-            },
-        );
+        self.send(&inbox, self.mark(life));
         inbox.enough().await;
         inbox.read(|replies| match doubt(replies) {
             Some(age) => Err(LockError::InDoubt {
@@ -113,15 +105,7 @@ impl Marks {
         let inbox = Inbox::<Count>::new(self.quorum.nodes.len(), |replies| {
             has_majority(replies) || doubt(replies).is_some()
         });
-        let (token, cleared, life) = (self.token, self.cleared, self.ttl);
-        self.send(
-            &inbox,
-            Action::Mark {
-                token,
-                cleared,
-                life,
-            },
-        );
+        self.send(&inbox, self.mark(self.ttl));
         inbox.enough().await;
         inbox.read(|replies| match doubt(replies) {
             None if !has_majority(replies) => Err(self.failed(replies, NOT_ASKED)),
@@ -148,6 +132,14 @@ impl Marks {
         self.send(&inbox, Action::Unmark(0..=self.token));
         inbox.enough().await;
         inbox.read(has_majority)
+    }
+
+    fn mark(&self, life: Duration) -> Action {
+        Action::Mark {
+            token: self.token,
+            cleared: self.cleared,
+            life,
+        }
     }
 
     fn send(&self, inbox: &Arc<Inbox<Count>>, action: Action) {
