@@ -11,7 +11,7 @@ use axum::{Json, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 
-use crate::shop::{CheckoutError, Order, Receipt, Shop};
+use crate::shop::{CheckoutError, Order, Sale, Shop};
 use crate::{lock_only, metrics, store};
 
 const MAX_KEY_LENGTH: usize = 255;
@@ -47,8 +47,8 @@ async fn checkout(
     State(state): State<AppState>,
     headers: HeaderMap,
     Json(order): Json<Order>,
-) -> Result<Json<Receipt>, Response> {
-    let receipt = match idempotency_key(&headers) {
+) -> Result<Json<Sale>, Response> {
+    let sale = match idempotency_key(&headers) {
         Ok(Some(key)) if state.is_lock_only => {
             lock_only::checkout_once(state.shop, key, order).await
         }
@@ -57,7 +57,7 @@ async fn checkout(
         Ok(None) => state.shop.checkout(order).await,
         Err(message) => return Err((StatusCode::BAD_REQUEST, message).into_response()),
     };
-    receipt.map(Json).map_err(IntoResponse::into_response)
+    sale.map(Json).map_err(IntoResponse::into_response)
 }
 
 /// An invalid key is an error, because the client relies on it when it retries.

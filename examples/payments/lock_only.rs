@@ -1,6 +1,6 @@
 //! `--lock-only`: sells without a transaction, so that `scripts/load` can test the lock alone. Delete this file in your copy.
 //!
-//! Here, a crash can come between the two writes of a sale, and receipts are only in Redis.
+//! Here, a crash can come between the two writes of a sale, and results are only in Redis.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use std::time::Duration;
 use lock_runtime::distributed_lock;
 use tokio::time::sleep;
 
-use crate::shop::{CheckoutError, Order, Receipt, Shop, book, prepare};
+use crate::shop::{CheckoutError, Order, Sale, Shop, book, prepare};
 
 #[distributed_lock(key = "product:{order.product_id}", ttl = "5s", wait = "2s", on_cancel = finish, manager = shop.locks)]
-pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Receipt, CheckoutError> {
-    let receipt = prepare(&mut *shop.pool.acquire().await?, &order).await?;
+pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, CheckoutError> {
+    let sale = prepare(&mut *shop.pool.acquire().await?, &order).await?;
     // Without the lock, another process would now read the same stock.
     sleep(Duration::from_millis(20)).await;
-    book(&mut *shop.pool.acquire().await?, receipt).await
+    book(&mut *shop.pool.acquire().await?, sale).await
 }
 
 #[distributed_lock(
@@ -30,6 +30,6 @@ pub(crate) async fn checkout_once(
     shop: Arc<Shop>,
     idempotency_key: String,
     order: Order,
-) -> Result<Receipt, CheckoutError> {
+) -> Result<Sale, CheckoutError> {
     checkout(shop, order).await
 }

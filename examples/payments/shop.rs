@@ -18,12 +18,12 @@ pub(crate) struct Shop {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) product_id: i64,
-    /// A real service takes the customer from its authentication.
+    /// A stand-in for authentication: here, a client can name any customer. A real service takes it from a session or a token.
     pub(crate) user_id: i64,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Receipt {
+pub(crate) struct Sale {
     product_id: i64,
     user_id: i64,
     /// The remaining stock.
@@ -50,15 +50,15 @@ impl Shop {
         redis = optional,
         manager = self.locks
     )]
-    pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Receipt, CheckoutError> {
-        let receipt = prepare(tx, &order).await?;
-        book(tx, receipt).await
+    pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Sale, CheckoutError> {
+        let sale = prepare(tx, &order).await?;
+        book(tx, sale).await
     }
 
-    /// Sells one piece for each idempotency key. The receipt is committed with the sale, and a retry gets it.
+    /// Sells one piece for each idempotency key. The result is committed with the sale, and a retry gets it.
     ///
-    /// The customer is a part of the key, so that no customer gets the receipt of another one. The first key gets the
-    /// receipt. The second key is the lock of `checkout`.
+    /// The customer is a part of the key, so that no customer gets the result of another one. The result is
+    /// stored under the first key. The second key is the lock of `checkout`.
     #[distributed_lock(
         keys = ["checkout:{order.user_id}:{idempotency_key}", "product:{order.product_id}"],
         ttl = "5s",
@@ -74,21 +74,18 @@ impl Shop {
         self: Arc<Self>,
         idempotency_key: String,
         order: Order,
-    ) -> Result<Receipt, CheckoutError> {
-        let receipt = prepare(tx, &order).await?;
-        book(tx, receipt).await
+    ) -> Result<Sale, CheckoutError> {
+        let sale = prepare(tx, &order).await?;
+        book(tx, sale).await
     }
 }
 
 /// Checks the stock, and writes nothing.
-pub(crate) async fn prepare(
-    db: &mut AnyConnection,
-    order: &Order,
-) -> Result<Receipt, CheckoutError> {
+pub(crate) async fn prepare(db: &mut AnyConnection, order: &Order) -> Result<Sale, CheckoutError> {
     match store::stock(db, order.product_id).await? {
         None => Err(CheckoutError::NoSuchProduct),
         Some(..=0) => Err(CheckoutError::SoldOut),
-        Some(stock) => Ok(Receipt {
+        Some(stock) => Ok(Sale {
             product_id: order.product_id,
             user_id: order.user_id,
             stock: stock - 1,
@@ -96,13 +93,10 @@ pub(crate) async fn prepare(
     }
 }
 
-pub(crate) async fn book(
-    db: &mut AnyConnection,
-    receipt: Receipt,
-) -> Result<Receipt, CheckoutError> {
-    store::write_stock(db, receipt.product_id, receipt.stock).await?;
-    store::write_sale(db, receipt.product_id, receipt.user_id, receipt.stock).await?;
-    Ok(receipt)
+pub(crate) async fn book(db: &mut AnyConnection, sale: Sale) -> Result<Sale, CheckoutError> {
+    store::write_stock(db, sale.product_id, sale.stock).await?;
+    store::write_sale(db, sale.product_id, sale.user_id, sale.stock).await?;
+    Ok(sale)
 }
 
 impl From<LockError> for CheckoutError {

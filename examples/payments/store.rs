@@ -1,4 +1,4 @@
-//! The database, which has the stock, the sales and the receipts.
+//! The database, which has the stock, the sales, and the table of the locks.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

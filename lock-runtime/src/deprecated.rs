@@ -18,6 +18,21 @@
 //! | body of a 503 | `the lock service is not available` | `not available, try again later` |
 //! | `Debug` of errors | the fields | the same as `Display` |
 //! | `DownCause` in an `as` cast | a number | another number |
+//!
+//! The default `node_timeout` is 250 ms instead of 50 ms, and `FindingKind` has other variants. Errors, reports and log lines have other words
+//! and targets. An outage is a throttled `ERROR` without `attempts`, instead of a `WARN`.
+//!
+//! A call can get `Overloaded`, and a damaged record gives `Unreadable` instead of `NoQuorum`. Nodes in memory refuse future ticks.
+//! With several nodes, `check` fails if `INFO` is forbidden or hides restarts. First calls wait for their connections, and `shutdown` can exceed
+//! its limit while the nodes confirm thousands of releases. The example `cron` locks `cron:report` instead of `cron:clean-up`.
+//! Builds before ae43821 differ in these points too.
+//!
+//! The label `node` of the metrics is now `lock_node`, so install the current rules. To keep your own queries, add this to the scrape job:
+//!
+//! ```yaml
+//! metric_relabel_configs:
+//!   - { source_labels: [lock_node], regex: (.+), target_label: node }
+//! ```
 #![allow(missing_docs, reason = "each deprecation note names the replacement")]
 
 use std::time::Duration;

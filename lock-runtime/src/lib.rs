@@ -57,12 +57,14 @@
 //! | `metrics` | metrics through the crate `metrics`, and the module `buckets` |
 //! | `remember` | `remember` and `request`: a retry gets the stored result of the first call |
 //! | `sqlx-08`, `sqlx-09` | the pools of that version of sqlx as `database`. Only 0.9 needs Rust 1.94 |
+//! | `sea-orm-2`, `diesel-async-010` | the pools of these ORMs as `database`. `SeaORM` needs Rust 1.94 |
 //! | `tls` | `rediss://` URLs, and the type `Tls` |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "macros")]
 #[doc = include_str!("attribute.md")]
+#[doc = include_str!("attribute_details.md")]
 pub use lock_macros::distributed_lock;
 
 pub use admin::check::{

@@ -8,12 +8,42 @@
 //!
 //! # The rule
 //!
-//! The table has one row for each key. After a call has got its lock, it *claims* that row with a random owner. The same statement
-//! returns the *receipt* of work that is done. In that case, the call commits its claim before it returns the stored answer, so the
-//! answer is as durable as a new commit. Otherwise, the body runs in a transaction. The last statement of that transaction replaces the
-//! owner, but only if it is still that of the call. So the last claim wins, and no clock decides.
+//! The table has one row for each key. A *receipt* in that row is the proof that work is done. A call takes these steps when it has its lock:
 //!
-//! With `redis = optional`, the claim is a part of the transaction of the body. So the rows stay locked, and later callers wait for them.
+//! 1. It begins a transaction, and *claims* its rows: one statement writes a random owner, and returns the receipt. A cancelled claim rolls back.
+//! 2. If the work is done, it commits, and returns the stored answer. This commit waits for the disk and for synchronous standbys, because the
+//!    first commit may not have reached them.
+//! 3. Otherwise, it commits the claim without waiting for the disk, and begins the transaction of the body. With `redis = optional`, and in
+//!    SQLite, it keeps the first transaction instead. So the rows stay locked, and later callers wait for them.
+//! 4. After the body, one statement replaces the owner and writes the receipt, but only if the owner is unchanged. So the last claim wins, and
+//!    no clock decides.
+//!
+//! A pool can hand out a connection with a forgotten transaction, for example after a cancelled `pool.begin()` of sqlx 0.8.6. In PostgreSQL,
+//! step 1 commits that transaction first.
+//!
+//! # Time limits
+//!
+//! | step | limit | error |
+//! |---|---|---|
+//! | getting a connection | the sum of `wait`, one `ttl` and 2 seconds, or the limit of the pool | `DatabaseDown` |
+//! | waiting for a locked row or table | the sum of `wait` and one `ttl`. The call returns its connection every 250 ms. | `RolledBack` |
+//! | the commit | one `ttl`, and at least 10 seconds | `CommitUnknown` |
+//!
+//! A connection is closed if it does not answer, or if its server has become read-only.
+//!
+//! With `redis = optional`, a call sets `idle_in_transaction_session_timeout` and `tcp_user_timeout` for its transaction. Behind a pooler or on
+//! a Unix socket, neither ends a process that freezes while it receives a large result.
+//!
+//! # Transactions under one lock
+//!
+//! Inside a leader, a job or another guarded function, transactions take turns. A call queues for its turn before it takes its own locks.
+//! If one of them is busy, the call gives up its turn and waits for that lock. Then it keeps the lock while it waits for the next turn.
+//! If no turn comes within a second or a third of `ttl`, it releases the lock and begins again.
+//!
+//! A guarded function between the enclosing one and the transaction keeps its lock for the whole wait. So prefer a second attribute to such a function.
+//!
+//! If an enclosing lock is lost during the commit, the commit continues. A function with two attributes still returns its result.
+//! Any other enclosing function is stopped with `CommitUnknown`.
 
 #[cfg(feature = "remember")]
 pub use crate::call::DatabaseRequest;

@@ -1,5 +1,7 @@
 //! Compares the time and the memory of a call with that of another commit. Run it with `scripts/compare`, which provides the crate `base`.
 //!
+//! The versions take turns on one Redis server and one PostgreSQL. The ratio is the median over pairs of calls from neighboring turns.
+//!
 //! With the feature `same-version`, both sides are this version. That shows the noise, and lets Clippy check these files.
 
 #![allow(clippy::duplicate_mod, reason = "both versions run the same code")]

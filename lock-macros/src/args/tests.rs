@@ -1,9 +1,7 @@
 #![allow(clippy::expect_used)]
 
 #[cfg(all(feature = "cron", feature = "remember"))]
-#[path = "../../../tests/src/conflicts.rs"]
-#[expect(unreachable_pub, reason = "the file is public in its own crate")]
-mod table;
+mod page;
 
 use super::values::is_true;
 use super::*;
@@ -368,32 +366,5 @@ fn a_wrong_schedule_has_one_message() {
             matches!(&found[..], [one] if one.contains(expected)),
             "{arguments}: {found:?}"
         );
-    }
-}
-
-#[cfg(all(feature = "cron", feature = "remember"))]
-#[test]
-fn it_refuses_exactly_the_pairs_of_the_table() {
-    for (pair, is_refused) in table::pairs(true) {
-        let arguments = pair.map(|setting| match setting {
-            "keys" => r#"keys = ["a", "b"]"#.to_owned(),
-            "hold_at_least" | "max_hold" | "every" | "remember" => format!(r#"{setting} = "9s""#),
-            "fenced" => "fenced = true, lease = lease".to_owned(),
-            "permits" => "permits = 2".to_owned(),
-            "cron" => r#"cron = "@daily""#.to_owned(),
-            "tick" => "tick = due".to_owned(),
-            "transaction" => "database = db, transaction = tx".to_owned(),
-            "redis = optional" if !pair.contains(&"transaction") => {
-                "database = db, transaction = tx, redis = optional".to_owned()
-            }
-            whole => whole.to_owned(),
-        });
-        let key = if pair.contains(&"keys") {
-            ""
-        } else {
-            r#"key = "k","#
-        };
-        let found = messages(&format!(r#"{key} ttl = "8s", {}"#, arguments.join(", ")));
-        assert_eq!(!found.is_empty(), is_refused, "{pair:?}: {found:?}");
     }
 }

@@ -104,9 +104,12 @@ impl NodeSpec {
     /// });
     /// ```
     ///
-    /// The provider is called at the start, [before the expiry](Credentials::expires_in), and after a refused login. It
-    /// has its own thread with a tokio runtime. If it fails, panics or takes more than 10 s, the last password stays in
-    /// use, and the call is repeated. Its error is logged, so it must not contain a secret.
+    /// The provider is called at the start, within a third of [`expires_in`](Credentials::expires_in) (or each minute without it), and
+    /// after a refused login. The next login follows after 0.25 to 2 s, or with the next new password.
+    ///
+    /// It has its own thread with a tokio runtime, so it cannot delay a renewal. If it fails, panics or takes more than 10 s, the last
+    /// password stays in use, and the call is repeated within 5 s. If it blocks four threads, it is not called until one of them
+    /// returns. Its error is logged, so it must not contain a secret.
     #[must_use]
     pub fn credentials<F>(mut self, provider: impl Fn() -> F + Send + Sync + 'static) -> Self
     where

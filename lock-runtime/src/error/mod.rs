@@ -99,8 +99,8 @@ pub enum LockError {
         votes: Vec<NodeVote>,
     },
 
-    /// The lock was lost while the function was running, and the function was stopped. What it had already done is not
-    /// undone.
+    /// The lock was lost, and a running function was stopped. This can also happen before its first step, or after its last one and
+    /// before its commit. Only an open transaction is undone.
     #[non_exhaustive]
     Lost {
         /// The lock.

@@ -16,6 +16,12 @@ impl LockRequest {
     /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the job has succeeded in this period. A job that fails runs again at
     /// the next call. A timer may ring early by a tenth of the period.
     ///
+    /// A period begins one `every` after the last one began. A process that starts in its last tenth runs the job at once. If the job is late
+    /// by more than a tenth, the next period begins with that run.
+    ///
+    /// The metrics show the job as overdue one period after its last success, plus a margin. The margin is the period, but at most an hour or a
+    /// quarter of the period, whichever is longer. If no success is known, it is overdue two periods after its first call, or after an hour if that is sooner.
+    ///
     /// ```
     /// use std::time::Duration;
     /// use lock_runtime::{LockError, LockManager};

@@ -90,11 +90,19 @@ impl Lease {
     }
 
     /// The fencing token: a number that grows with each new holder of the key. A database can use it to reject late
-    /// writes of an earlier holder: `UPDATE … SET …, fence = $1 WHERE id = $2 AND fence < $1`. It fits into a signed
-    /// 64-bit column.
+    /// writes of an earlier holder. It fits into a signed 64-bit column.
     ///
-    /// It is zero if no token was [requested](crate::LockRequest::fenced). The condition above then rejects every
-    /// write.
+    /// Claim the row before you read it, because a late write could otherwise arrive between your read and your write.
+    /// If a statement changes no row, a later holder has claimed it, so return an error.
+    ///
+    /// ```sql
+    /// UPDATE orders SET fence = $1 WHERE id = $2 AND fence < $1   -- first
+    /// UPDATE orders SET state = $3 WHERE id = $2 AND fence = $1   -- each write
+    /// ```
+    ///
+    /// The nodes keep the last token of a key for `fence_ttl`. After that, or after a loss of data, the next token comes from the clock of a caller.
+    ///
+    /// It is zero if no token was [requested](crate::LockRequest::fenced). The first statement then changes no row.
     #[must_use]
     pub fn fence(&self) -> u64 {
         self.0.fence.unwrap_or(0)

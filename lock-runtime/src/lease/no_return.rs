@@ -49,6 +49,9 @@ impl Lease {
     /// It stores a mark: in the table if the function has `database` without `transaction`, and otherwise on the nodes. A stored
     /// result deletes the mark, but an `Err` or a crash leaves it. So return a definite refusal, such as a declined card, as `Ok`.
     ///
+    /// If the commit of a mark gets no answer, the process tries for an hour to take that mark back. If the database is away after the function,
+    /// the call tries to store the result for one TTL, and for at least 10 seconds. Then it returns its value, and the mark stays.
+    ///
     /// Needs the feature `remember`.
     ///
     /// ```

@@ -3,6 +3,8 @@
 //! One task does this for all leases. It runs on the thread of the manager, so it continues while a function computes
 //! without `.await`. If the task ends, its leases are lost.
 //!
+//! Four renewals run at a time for each millisecond of `node_timeout`, but at least 128 and at most 2,048. The most urgent one goes first.
+//!
 //! A manager of embedded nodes works on the runtimes of its callers, and has such a task on each of them.
 
 use std::collections::{BTreeSet, HashMap};

@@ -117,8 +117,24 @@ impl LockManager {
     /// | `LOCK_NODE_TIMEOUT_MS` | the [`node_timeout`](LockManagerBuilder::node_timeout) in milliseconds |
     /// | `LOCK_MAX_TTL` | the [`max_ttl`](LockManagerBuilder::max_ttl) with a unit, such as `90s` |
     ///
-    /// An empty variable counts as not set. Quotes and line ends around a value are ignored, but `LOCK_PREFIX` refuses
-    /// them. To change a setting in code, start with [`LockManagerBuilder::from_env`].
+    /// To change a setting in code, start with [`LockManagerBuilder::from_env`].
+    ///
+    /// Files and templates can leave text in a value. A prefix is never cleaned, because that would move every key.
+    ///
+    /// | the value has | `LOCK_PREFIX` | the other variables |
+    /// |---|---|---|
+    /// | no text | no prefix | counts as not set |
+    /// | quotes, spaces, a line end or a byte order mark around it | refused | these are ignored |
+    /// | a comment: `shop: # all`, `shop:#all` | refused | refused |
+    /// | a placeholder: `${APP}`, `$APP`, `$(APP)`, `%APP%`, `{{ app }}`, `<app>` | refused | refused |
+    /// | a backslash, an invisible character, or a part of another assignment | refused | refused |
+    /// | only `:`, `null` or `undefined`, from a template without its value | refused | refused |
+    ///
+    /// Quotes are all quotation marks of Unicode, such as `«shop:»`. A single one inside of a prefix works, as in `bob's:`.
+    /// Letters of any script work too.
+    ///
+    /// `LOCK_HOLDER` only logs a warning for the last four rows, unless it has a control character. Passwords and paths in a
+    /// URL can contain such text too. There, `${…}`, `$(…)` and `{{…}}` log a warning.
     ///
     /// # Errors
     ///

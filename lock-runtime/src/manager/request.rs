@@ -170,6 +170,9 @@ impl<R> LockRequest<R> {
     /// Another process can find the lock busy for a moment after that, but this manager does not. Call
     /// [`shutdown`](crate::LockManager::shutdown) before the process exits, or the lock can stay for its TTL. With a schedule, or with
     /// `remember` and no transaction, this gives [`LockError::InvalidCall`].
+    ///
+    /// The manager tracks up to 4,096 background releases, and at most one for all permits of a key. If it cannot track a release, that call
+    /// waits for it. A background release that fails is counted in the metrics, but not logged.
     pub fn release_in_background(mut self) -> Self {
         self.options.releases_in_background = true;
         self

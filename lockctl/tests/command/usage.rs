@@ -154,7 +154,7 @@ fn it_refuses_exactly_the_pairs_of_the_table() {
         | "redis = optional" => None,
         _ => panic!("does lockctl have a flag for {setting}?"),
     };
-    for (key, (pair, is_refused)) in lock_tests::conflicts::pairs(false).into_iter().enumerate() {
+    for (key, (pair, is_refused)) in lock_tests::conflicts::pairs().into_iter().enumerate() {
         if let [Some(one), Some(other)] = pair.map(flag) {
             let line =
                 format!("lockctl run --key k{key} --ttl 30s --wait 30s {one} {other} -- true");

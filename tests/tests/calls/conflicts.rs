@@ -63,7 +63,7 @@ async fn the_runtime_refuses_exactly_the_pairs_of_the_table() {
     let db = SqlitePoolOptions::new().max_connections(1);
     let db = db.connect("sqlite::memory:").await.unwrap();
     create_table(&db).await.unwrap();
-    for (pair, is_refused) in lock_tests::conflicts::pairs(false) {
+    for (pair, is_refused) in lock_tests::conflicts::pairs() {
         match Box::pin(call(pair, &db)).await {
             Some(Ok(())) => assert!(!is_refused, "{pair:?} has run"),
             None => assert!(is_refused, "{pair:?} cannot be written"),

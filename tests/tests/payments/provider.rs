@@ -1,4 +1,4 @@
-//! The card provider of `tests/recipes/shop.rs`. It only detects the repeats of a charge with a key.
+//! The card provider of `examples/services/shop.rs`. It only detects the repeats of a charge with a key.
 
 use lock_tests::DEADLINE;
 use sha2::{Digest, Sha256};

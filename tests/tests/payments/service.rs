@@ -1,4 +1,4 @@
-//! A service of `tests/recipes` with its servers, and its client.
+//! A service of `examples/services` with its servers, and its client.
 //!
 //! A payment is named `customer:key`. The last digit of the customer is the number of its recipe.
 
@@ -27,7 +27,7 @@ pub(super) struct Backend {
 impl Backend {
     pub(super) async fn start(nodes: usize) -> Self {
         let postgres = Postgres::start();
-        postgres.query(include_str!("../../recipes/schema.sql"));
+        postgres.query(include_str!("../../../examples/services/schema.sql"));
         Self {
             fleet: Fleet::of((0..nodes).map(|_| RedisServer::options().also_permitted("+scan"))),
             provider: Provider::start().await,
@@ -56,7 +56,7 @@ impl Backend {
     }
 
     pub(super) async fn booking(&self, payment: &str) -> Option<String> {
-        let receipt = sqlx::query_scalar("SELECT receipt FROM bookings WHERE id = $1");
+        let receipt = sqlx::query_scalar("SELECT outcome FROM bookings WHERE id = $1");
         let receipt = receipt.bind(id(payment)).fetch_optional(&self.db);
         receipt.await.unwrap()
     }
@@ -112,7 +112,10 @@ pub(super) struct Service {
 impl Service {
     /// Returns when the process can make payments.
     pub(super) async fn start(&self) -> Peer {
-        let mut command = example(&format!("recipe_{}", self.framework));
+        let mut command = match self.framework {
+            "axum" => example("early_axum_service"),
+            other => example(&format!("{other}_service")),
+        };
         command
             .envs(self.variables.clone())
             .env("LISTEN", self.port.address().to_string());
@@ -144,7 +147,7 @@ impl Service {
         let (customer, key) = payment.split_once(':').unwrap();
         let address = self.port.address().to_string();
         if self.framework == "tonic" {
-            let mut client = example("recipe_tonic_client");
+            let mut client = example("tonic_client");
             client.args([&address, customer, key, &cents.to_string()]);
             let (_, lines) = Peer::start(client).finish().await;
             let (status, body) = lines.first()?.split_once(' ').unwrap();

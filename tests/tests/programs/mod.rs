@@ -4,11 +4,13 @@ mod chaos;
 mod cron;
 mod cron_storm;
 mod examples_check;
+mod examples_crash;
 mod examples_cron;
 mod examples_lock;
 mod examples_payments;
 mod examples_quickstart;
 mod harness;
+mod page_code;
 pub(crate) mod pages;
 
 /// Reads the last line of a program's output, such as `ticks=5 runs=5 skips=10`.

@@ -3,11 +3,11 @@
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-fn repository() -> PathBuf {
+pub(super) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn read(path: &Path) -> String {
+pub(super) fn read(path: &Path) -> String {
     read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -25,7 +25,7 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     found
 }
 
-fn pages() -> Vec<PathBuf> {
+pub(super) fn pages() -> Vec<PathBuf> {
     let in_root = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md"];
     let mut pages: Vec<_> = in_root.map(|page| repository().join(page)).into();
     for folder in ["docs", "deploy", "examples"] {

@@ -81,6 +81,9 @@ impl LockRequest {
     /// The closure runs in a task of the caller's tokio runtime. It keeps the span, the manager of
     /// [`scope`](crate::LockManager::scope), and the locks of the functions around it. Other task-locals do not follow.
     ///
+    /// - A panic reaches the caller. If the caller is gone, a panic or an `Err` is logged and counted.
+    /// - If the closure of [`repeat`](crate::LockManager::repeat) makes the call, its next call waits until this one has ended.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {

@@ -60,7 +60,14 @@ impl LockRequest {
     /// Stores an `Ok` value as JSON for this time. A later call with this key returns it, and its closure does not run.
     /// Errors are not stored. The closure runs as with [`finish_on_cancel`](Self::finish_on_cancel).
     ///
-    /// Several keys need a transaction and a `request`. The first key gets the result, so each retry must begin with the same key.
+    /// Several keys need a transaction and a `request`. The first key gets the result, so each retry must begin with the same key. Do not take them from a set.
+    ///
+    /// Without a database, the nodes store the result and the mark of a [point of no return](crate::Lease::point_of_no_return):
+    ///
+    /// - If too few nodes confirm a mark, the call gets `NoQuorum`, and its manager takes the mark back. The manager repeats that until the mark
+    ///   expires, for up to 16,384 marks on each node. If the process ends first, a retry can get `InDoubt`.
+    /// - After a result was [cleared](crate::LockManager::clear_result), the next one lives at least as long as the cleared one would have.
+    ///   If there was no result to clear, the next one lives for at least `fence_ttl`.
     ///
     /// Needs the feature `remember`.
     ///
@@ -93,6 +100,12 @@ impl LockRequest {
 impl<C> LockRequest<Remember<C>> {
     /// The same key with another request gives [`LockError::Conflict`]. Only a SHA-256 of the request is stored. The
     /// order of a map does not matter, but the order of a set does: use a `BTreeSet`.
+    ///
+    /// Requests are only compared if both calls have one. A new field changes the hash, unless `skip_serializing_if` omits it.
+    ///
+    /// `None`, `Some(None)` and `()` have the same hash, and so do `Some(x)` and `x`. To tell a missing field from `null`, give it
+    /// `#[serde(skip_serializing_if = "Option::is_none")]`. For a parameter, pass `(note.is_some(), &note)`. Both change
+    /// the hash, so a retry of an earlier call can get `Conflict`.
     pub fn request(mut self, request: &(impl Serialize + ?Sized)) -> Self {
         if let Some(remember) = &mut self.options.remember {
             remember.request_hash = Some(fingerprint(request));

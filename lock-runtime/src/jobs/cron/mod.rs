@@ -21,6 +21,16 @@ use crate::options::Calendar;
 /// `@weekly`, `@monthly` and `@yearly` work too. Monday is 1, and Sunday is 0 or 7. `CRON_TZ=Asia/Tokyo` before the fields
 /// sets the zone.
 ///
+/// | expression | due |
+/// |---|---|
+/// | `4/10 * * * *` | at minute 4, 14, 24 and so on |
+/// | `0 0 22-2 ? * FRI-MON *` | each hour from 22:00 to 02:00, on the days from Friday to Monday |
+/// | `CRON_TZ=Asia/Tokyo 0 12 * * *` | at noon in Tokyo. If `zone` names another zone, the call fails. |
+/// | `@weekly` | when Sunday begins |
+///
+/// If you set both day and weekday, one match is enough. To need both, as Spring does, write `+MON`.
+/// Some forms are refused, such as `@every 5m`, `@reboot`, a fixed year, `L-3` or `H`. The error names the fix.
+///
 /// ```
 /// let nightly = "0 3 * * *".parse::<lock_runtime::Cron>()?.zone("Europe/Berlin")?;
 /// assert_eq!(nightly.to_string(), "0 3 * * * in Europe/Berlin");

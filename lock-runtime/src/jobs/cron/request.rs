@@ -19,6 +19,9 @@ impl LockRequest {
     /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the last due time has succeeded, and
     /// [`NotDue`](crate::LockError::NotDue) if its [`catch_up`](LockRequest::catch_up) is over. With an invalid expression or
     /// zone, it returns [`InvalidCall`](crate::LockError::InvalidCall).
+    ///
+    /// A timer may be a little early. So a call outside of `repeat` that has nothing to do sleeps if the next due time is at most a second away.
+    /// For a job of each second, the limit is half a second.
     pub fn cron(mut self, schedule: &(impl ToCron + ?Sized)) -> LockRequest<Once> {
         let timetable = schedule.to_cron().map(|cron| Timetable {
             calendar: Arc::new(cron),

@@ -58,6 +58,23 @@ impl LockManager {
     ///
     /// When a [`shutdown`](Self::shutdown) begins, the future awaits its running call, and returns `Ok`. It only returns an
     /// error if the settings of a job are invalid. An invalid key is logged, and the other jobs continue.
+    ///
+    /// # When it calls the closure
+    ///
+    /// | the last call | the next call comes |
+    /// |---|---|
+    /// | succeeded, was done, or was not due | at the next due time, or at the end of the period |
+    /// | was busy | when the lock is free, so this replica takes over from one that has crashed or stopped |
+    /// | met an outage, was ahead of the nodes' clocks, or ended before it reached a job | after a pause that grows to at most ten seconds |
+    /// | failed, panicked or lost its lock | at the next of its [attempts](Repeat::attempts), which count for each job separately |
+    /// | had invalid settings, or `tick` | never, because `repeat` logs the error and returns it |
+    /// | had an invalid key | when another job of the closure is due. This job is skipped. |
+    /// | had neither `cron` nor `every` | every few seconds, with a warning |
+    ///
+    /// `repeat` reads the wall clock about every ten seconds, so it follows a clock that is set.
+    ///
+    /// It logs each due time that was missed. For this, it reads the last run when it starts, and after a `catch_up` in which it saw no
+    /// success. While no job is due, it only asks the nodes whether an operator has [requested a run](Self::request_run).
     pub fn repeat<F, Fut>(&self, call: F) -> Repeat
     where
         F: FnMut() -> Fut + Send + 'static,

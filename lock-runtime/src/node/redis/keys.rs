@@ -1,4 +1,8 @@
 //! The keys that a node stores next to a lock. In a Redis Cluster, they are in the same slot as the lock.
+//!
+//! They begin with `{L}`, where `L` is the prefix and the key. If `L` has a hash tag, no braces are added. If a `}` in `L` would change the slot,
+//! the key is `L:fence:<n>` or `L:lock-record:<n>`, where `n` is the first number that gives the slot of `L`. Such a lock has no key for waiters.
+//! Its permits begin with `{<L up to its first brace><n>}L`.
 
 use std::sync::Arc;
 

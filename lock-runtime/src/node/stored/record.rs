@@ -1,5 +1,13 @@
 //! The record of a job with `every` or `tick`. A successful run leaves it next to the lock, and it outlives the lock. So
 //! the next caller knows that the job is done.
+//!
+//! A server stores `<cleared><tick><token> <after_begin> <after_success> <every> <owner>`:
+//!
+//! | field | meaning |
+//! |---|---|
+//! | `cleared`, `tick`, `token` | 20 digits each, see [`Order`]. A cleared record has an empty owner. With `cron`, the next due time follows in 20 more digits, which earlier releases ignore. |
+//! | `after_begin`, `after_success` | The key expires this many milliseconds after the period began, and after the run succeeded. |
+//! | `every` | The period in milliseconds, or 0. |
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};

@@ -2,6 +2,9 @@
 //!
 //! A server stores `1 <token> <kind> <request> <payload>`. The first word is the version of the format. The token has 20
 //! digits, so that servers can compare it as text. The request is a SHA-256 in hexadecimal digits, or `-`.
+//!
+//! The kind is `v` for a value in JSON, `n` for the reason why no value was stored, or `c` for a cleared result. The request is hashed
+//! as CBOR with sorted maps.
 
 use std::fmt;
 use std::sync::Arc;

@@ -3,6 +3,10 @@
 //! A release is queued at once, after the request for the lock, so a `Drop` can do it. Nothing has to wait for the
 //! answers. In a burst, releases wait in a [`backlog`]. If a node does not confirm a release, [`retries`] sends it
 //! again. Both run on the thread of the manager, and keep the thread alive even if the manager is dropped.
+//!
+//! A node that has refused the lock gets no release, unless its answer is late. With `hold_at_least`, a release shortens the life of the key
+//! instead of deleting it. If the native command of a newer server finds another value, the script follows, because only the script deletes
+//! the tombstone of a forced release.
 
 pub(super) mod background;
 mod backlog;

@@ -9,6 +9,9 @@
 //! own: it acquires the lock, and leaves an empty record. Its fencing token is larger than those of all earlier runs. So
 //! these do not count any more (see [`rules::done`](crate::quorum::rules::done)). A later caller that finds such a record clears
 //! it there too.
+//!
+//! A record goes to all nodes, even to those that did not grant the lock. A late release never replaces a later record. With `tick`, one record
+//! is enough to skip. With `every`, a node whose clock stands still would report the job as done forever. So that job runs if a majority grants the lock.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

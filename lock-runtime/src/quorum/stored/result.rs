@@ -8,6 +8,9 @@
 //! holder proposes its result again. So no other function begins in between.
 //!
 //! A clearing is a value like a result. The next caller that finds it runs its function.
+//!
+//! An answer takes one round trip, or two if the result has more than 1 KiB. Renewals share a connection with results, so a manager reads only
+//! 256 KiB of large results at a time. It asks a node for no more while that node owes 1 MiB.
 
 use std::mem;
 use std::sync::Arc;

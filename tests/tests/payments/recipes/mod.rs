@@ -9,24 +9,6 @@ use lock_tests::{DEADLINE, Disk, RedisServer, eventually_async};
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
 
-#[test]
-fn the_page_prints_the_code_that_is_tested() {
-    let files = [
-        include_str!("../../../recipes/pay.rs"),
-        include_str!("../../../recipes/payment.rs"),
-        include_str!("../../../recipes/axum.rs"),
-        include_str!("../../../recipes/stop.rs"),
-    ];
-    let blocks = include_str!("../../../../docs/payments.md").split("```rust\n");
-    let blocks = blocks.skip(1).map(|rest| rest.split_once("```").unwrap().0);
-    let items: Vec<_> = blocks.flat_map(|block| block.split("\n\n")).collect();
-    assert_eq!(items.len(), 8);
-    for item in items {
-        let whole = format!("\n\n{}\n", item.trim_end());
-        assert!(files.iter().any(|file| file.contains(&whole)), "{item}");
-    }
-}
-
 /// Deletes keys, so that a test does not have to wait until they expire.
 fn expire(backend: &Backend, pattern: &str) {
     for server in backend.fleet.servers() {
@@ -357,6 +339,36 @@ async fn keys_and_refusals(framework: &'static str) {
         assert_eq!(backend.booking(payment).await, None);
     }))
     .await;
+}
+
+/// `examples/README.md` starts the services with this stand-in.
+mod with_provider {
+    use super::*;
+    use lock_tests::processes::{Peer, example};
+
+    #[tokio::test]
+    async fn the_stand_in_charges_each_card_once() {
+        let port = lock_tests::port::ReservedPort::new();
+        let address = port.address().to_string();
+        let mut command = example("card_provider");
+        command.env("PROVIDER", &address);
+        let mut provider = Peer::start(command);
+        provider.expect(&format!("listening on {address}")).await;
+        let backend = Backend::start(1).await;
+        let mut service = backend.service("actix");
+        service.variables.push(("PROVIDER", address));
+        let _process = service.start().await;
+        assert!(provider.line().await.starts_with("charge 1: 1 cents"));
+        for (number, payment) in (2..).zip(EACH) {
+            let paid = Some((200, format!(r#"{{"charge":{number}}}"#)));
+            assert_eq!(service.retry(payment).await, paid);
+            assert_eq!(service.retry(payment).await, paid);
+        }
+        for (number, payment) in [(3, "2:a"), (4, "3:a")] {
+            let charge = format!("charge {number}: 500 cents for {}", id(payment));
+            provider.expect(&charge).await;
+        }
+    }
 }
 
 macro_rules! tests_of {

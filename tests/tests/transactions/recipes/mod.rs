@@ -1,88 +1,81 @@
-//! The recipes of `docs/transactions.md`.
+//! The recipes with a database, as the README, `docs/recipes.md` and `docs/transactions.md` print them.
 
-#[expect(unreachable_pub, reason = "the page prints it")]
-mod code;
+mod drivers;
+mod once;
+mod relay;
 
 use super::*;
-use futures_util::future::try_join_all;
-
-const PAGE: &str = include_str!("../../../../docs/transactions.md");
-const MIGRATION: &str = include_str!("../../../../lock-runtime/migrations/lock_claims_v1.sql");
+use futures_util::future::join_all;
 
 #[test]
-fn the_page_prints_the_code_that_is_tested() {
-    let tested = [
-        include_str!("code.rs"),
-        include_str!("../../../orms/tests/orms/sqlx_test.rs"),
-        include_str!("../../../orms/tests/orms/recipes.rs"),
-    ]
-    .concat();
-    let (_, recipes) = PAGE.split_once("## Drivers").unwrap();
-    let blocks = recipes.split("```rust\n").skip(1);
-    let blocks: Vec<_> = blocks
-        .map(|rest| rest.split_once("```").unwrap().0)
-        .collect();
-    assert_eq!(blocks.len(), 3);
-    for item in blocks.iter().flat_map(|block| block.split("\n\n")) {
-        assert!(tested.contains(item), "{item}");
-    }
-    for line in [
-        "execute(&mut *tx)",
-        "Connection::begin(tx)",
-        "nested.commit()",
-        "generic(&mut *tx)",
+fn the_pages_print_these_recipes() {
+    let readme = include_str!("../../../../README.md");
+    let recipes = include_str!("../../../../docs/recipes.md");
+    for (page, recipe) in [
+        (readme, include_str!("pay.rs")),
+        (recipes, include_str!("webhook.rs")),
+        (recipes, include_str!("transfer.rs")),
+        (recipes, include_str!("outbox.rs")),
+        (recipes, include_str!("ship.rs")),
     ] {
-        assert!(PAGE.contains(line) && tested.contains(line), "{line}");
+        assert!(page.contains(recipe), "{recipe}");
     }
 }
 
-#[test]
-fn the_migration_is_the_constant() {
-    assert_eq!(
-        MIGRATION.trim_end(),
-        lock_runtime::transaction::CREATE_TABLE
-    );
-    assert_eq!(
-        MIGRATION,
-        include_str!("../../../orms/migrations/2_lock_claims_v1.sql")
-    );
-}
+mod entries {
+    use super::*;
+    include!("withdraw.rs");
+    include!("fee.rs");
 
-#[tokio::test]
-async fn helpers_of_existing_code_commit_with_the_function() {
-    let (postgres, db) = start().await;
-    for (commits, expected) in [(false, "0"), (true, "3")] {
-        let moved = alone().scope(code::moved(db.clone(), commits)).await;
-        assert_eq!((moved.is_ok(), &*rows(&postgres)), (commits, expected));
+    async fn account_with_100_cents() -> (Postgres, PgPool) {
+        let (postgres, db) = start().await;
+        postgres.query("CREATE TABLE entries AS SELECT 1::bigint AS account, 100::bigint AS cents");
+        (postgres, db)
+    }
+
+    #[tokio::test]
+    async fn callers_that_share_no_lock_do_not_overdraw_the_account() {
+        let (postgres, db) = account_with_100_cents().await;
+        let calls = join_all((0..8).map(|_| alone().scope(withdraw(&db, 1, 60)))).await;
+        assert_eq!(calls.iter().flatten().count(), 1, "{calls:?}");
+        assert_eq!(postgres.query("SELECT sum(cents) FROM entries"), "40");
+    }
+
+    #[tokio::test]
+    async fn the_fee_is_charged_once_and_claims_the_account() {
+        let (postgres, db) = account_with_100_cents().await;
+        let three_o_clock = std::time::UNIX_EPOCH + Duration::from_secs(1_735_700_400);
+        for _replica in 0..2 {
+            let locks = LockManager::in_memory_at(three_o_clock);
+            locks.scope(charge_fee(&db)).await.unwrap();
+        }
+        assert_eq!(postgres.query("SELECT sum(cents) FROM entries"), "95");
+        let claimed = "SELECT count(*) FROM lock_claims_v1 WHERE key = 'account:1'";
+        assert_eq!(postgres.query(claimed), "1");
     }
 }
 
-#[tokio::test]
-async fn twenty_conflicting_calls_all_commit() {
-    let (postgres, db) = start().await;
-    let calls = (0..20).map(|id| code::transfer_until_it_commits(&db, id));
-    alone().scope(try_join_all(calls)).await.unwrap();
-    assert_eq!(
-        postgres.query("SELECT count(*), count(DISTINCT rows_before) FROM ledger"),
-        "20|20"
-    );
-    assert!(postgres.log().contains("could not serialize"));
-}
+mod late_writes {
+    use super::*;
+    include!("ship.rs");
 
-#[tokio::test]
-async fn a_deadlock_in_the_body_and_a_failure_at_the_commit_are_both_repeated() {
-    let (postgres, db) = start().await;
-    postgres.query("CREATE SEQUENCE tries");
-    let fails = "IF nextval(''tries'') < 3 THEN RAISE USING ERRCODE = TG_ARGV[0]; END IF";
-    postgres.query(&format!("CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {fails}; RETURN NULL; END'"));
-    for (id, (time, code)) in (1..).zip([("IMMEDIATE", "40P01"), ("DEFERRED", "40001")]) {
-        postgres.query("ALTER SEQUENCE tries RESTART; DROP TRIGGER IF EXISTS fail ON ledger");
-        postgres.query(&format!("CREATE CONSTRAINT TRIGGER fail AFTER INSERT ON ledger INITIALLY {time} FOR EACH ROW EXECUTE FUNCTION fail('{code}')"));
-        alone()
-            .scope(code::transfer_until_it_commits(&db, id))
-            .await
-            .unwrap();
-        assert_eq!(postgres.query("SELECT last_value FROM tries"), "3");
+    #[tokio::test]
+    async fn a_rejected_claim_or_write_is_an_error() {
+        let (postgres, db) = start().await;
+        for statement in [
+            "CREATE TABLE orders AS SELECT id::bigint, 'paid' AS state, 0::bigint AS fence FROM generate_series(1, 3) AS id",
+            "UPDATE orders SET fence = 9e18 WHERE id = 2",
+            "CREATE FUNCTION later_holder() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.fence = 9e18; RETURN NEW; END'",
+            "CREATE TRIGGER after_claim BEFORE UPDATE ON orders FOR EACH ROW WHEN (NEW.id = 3) EXECUTE FUNCTION later_holder()",
+        ] {
+            postgres.query(statement);
+        }
+        alone().scope(ship(&db, 1)).await.unwrap();
+        for id in [2, 3] {
+            let error = alone().scope(ship(&db, id)).await.unwrap_err();
+            assert!(error.to_string().contains("a later holder"), "{error}");
+        }
+        let shipped = "SELECT id FROM orders WHERE state = 'shipped'";
+        assert_eq!(postgres.query(shipped), "1");
     }
-    assert_eq!(rows(&postgres), "2");
 }

@@ -36,6 +36,8 @@ use files::Source;
 ///
 /// Files are read again for each new connection, so certificates can be renewed while the service runs. If the new
 /// files are invalid, the old ones stay in use, and a warning is logged.
+///
+/// The PEM text can be indented, in quotes, or on one line with `\n`. To stop trusting a certificate, delete it or put `#` before its lines.
 #[derive(Clone, Default, PartialEq, Eq)]
 #[must_use = "it is for a node: NodeSpec::from(url).tls(…)"]
 pub struct Tls {

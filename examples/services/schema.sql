@@ -3,5 +3,5 @@ CREATE TABLE bookings (
     id text PRIMARY KEY,
     customer bigint NOT NULL,
     cents bigint NOT NULL,
-    receipt text NOT NULL
+    outcome text NOT NULL
 );

@@ -1,4 +1,4 @@
-//! A payment, its receipt and the status of its errors, for all services of `docs/payments.md`.
+//! A payment, its outcome and the status of its errors, for all services of `docs/payments.md`.
 
 use lock_runtime::LockError;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ impl Payment {
         if !(1..=255).contains(&key.chars().count()) {
             return None;
         }
-        // Without the customer, the key of another customer would return that receipt.
+        // Without the customer, the key of another customer would return the result of that customer.
         let hash = Sha256::digest(format!("{customer}:{key}"));
         Some(Self {
             id: format!("{:032x}", u128::from_be_bytes(*hash.first_chunk()?)),
@@ -33,7 +33,7 @@ impl Payment {
 /// A declined payment is not an error, because errors are not stored.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Receipt {
+pub(crate) enum Outcome {
     Charge(u64),
     Declined,
 }

@@ -1,3 +1,7 @@
+//! A driver for tokio-postgres. Copy this file, and write `database = db` with a [`Db`].
+//!
+//! It needs the crates `deadpool-postgres` 0.14 and `tokio-postgres` 0.7. For `database` without `transaction`, put the `Db` into an `Arc`.
+
 use deadpool_postgres::{Object, Pool};
 use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session};
 use tokio_postgres::types::{ToSql, Type};

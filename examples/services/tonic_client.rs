@@ -9,7 +9,7 @@ use tonic::{Code, Request};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<_> = std::env::args().collect();
     let [_, address, customer, key, cents] = &arguments[..] else {
-        return Err("usage: recipe_tonic_client ADDRESS CUSTOMER KEY CENTS".into());
+        return Err("usage: tonic_client ADDRESS CUSTOMER KEY CENTS".into());
     };
     let mut client = PaymentsClient::connect(format!("http://{address}")).await?;
     let mut request = Request::new(PayRequest {

@@ -8,10 +8,10 @@ mod stop;
 
 use lock_runtime::{LockManager, install};
 use pay::pay;
-use payment::{Payment, Receipt, status};
+use payment::{Outcome, Payment, status};
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
-use shop::{Shop, authenticate};
+use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 use tonic::{Request, Response, Status, transport::Server};
 
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, transport::Server};
 impl Payments for Shop {
     async fn pay(&self, request: Request<PayRequest>) -> Result<Response<PayReply>, Status> {
         let credentials = request.metadata().get("authorization");
+        // `authenticate` is only a stand-in. Replace it with your own check.
         let customer = credentials.and_then(|value| authenticate(value.to_str().ok()?));
         let customer = customer.ok_or_else(|| Status::unauthenticated("unknown customer"))?;
         let order = request.into_inner();
@@ -27,8 +28,8 @@ impl Payments for Shop {
             Status::invalid_argument("send an idempotency_key of 1 to 255 characters")
         })?;
         match pay(self.clone(), payment).await {
-            Ok(Receipt::Charge(charge)) => Ok(Response::new(PayReply { charge })),
-            Ok(Receipt::Declined) => Err(Status::failed_precondition("declined")),
+            Ok(Outcome::Charge(charge)) => Ok(Response::new(PayReply { charge })),
+            Ok(Outcome::Declined) => Err(Status::failed_precondition("declined")),
             Err(error) => {
                 eprintln!("payment failed: {error:#}");
                 Err(match status(&error) {
@@ -47,7 +48,7 @@ async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
     let service = PaymentsServer::new(Shop::from_env().await?);
-    let address = std::env::var("LISTEN")?.parse()?;
+    let address = setting("LISTEN")?.parse()?;
     let server = Server::builder().serve_with_shutdown(address, service, sigterm()?);
     serve_then_shut_down(server, &locks).await
 }

@@ -1,3 +1,7 @@
+//! Recipes for sqlx from `docs/transactions.md`: helpers of existing code, and a repeat after a deadlock.
+//!
+//! They need the crates `anyhow`, `fastrand`, `sqlx` and `tokio`.
+
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,8 +30,9 @@ where
     }
 }
 
-#[distributed_lock(key = "k", ttl = "8s", on_cancel = finish, database = pool, transaction = tx)]
-pub(super) async fn moved(pool: PgPool, commits: bool) -> Result<()> {
+/// Calls both helpers in the transaction of the attribute. An `Err` rolls back their work too.
+#[distributed_lock(key = "ledger", ttl = "8s", on_cancel = finish, database = pool, transaction = tx)]
+pub(crate) async fn with_helpers(pool: PgPool, commits: bool) -> Result<()> {
     sqlx::query("INSERT INTO ledger DEFAULT VALUES")
         .execute(&mut *tx)
         .await?;
@@ -59,7 +64,7 @@ fn may_repeat(error: &anyhow::Error) -> bool {
         || matches!(error.downcast_ref(), Some(LockError::RolledBack { .. }))
 }
 
-pub async fn transfer_until_it_commits(db: &PgPool, id: i64) -> Result<()> {
+pub(crate) async fn transfer_until_it_commits(db: &PgPool, id: i64) -> Result<()> {
     for attempt in 0..20 {
         match transfer(db, id).await {
             Err(error) if may_repeat(&error) => {}

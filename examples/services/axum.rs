@@ -1,4 +1,14 @@
 //! The axum service of `docs/payments.md`.
+//!
+//! Like the [IETF draft for `Idempotency-Key`](https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/), it
+//! answers a missing key with 400, and another order with 422. It differs in these cases:
+//!
+//! | case | the draft | here |
+//! |---|---|---|
+//! | The first request still runs. | 409 | The retry waits for the result, and gets 429 with `Retry-After` if that takes too long. |
+//! | The first request has failed. | the same error again | Only `Ok` is stored, so the body runs again. |
+//! | the key | a structured string, in quotes | 1 to 255 characters, with or without quotes. Escapes and parameters are not parsed. |
+//! | the body of an error | a problem description, with a link | plain text, or empty |
 
 mod pay;
 mod payment;
@@ -6,11 +16,11 @@ mod shop;
 mod stop;
 
 use axum::http::{HeaderMap, StatusCode};
-use axum::{Json, Router, extract::State, response::Result, routing::post};
+use axum::{Json, Router, extract::State, routing::post};
 use lock_runtime::{LockManager, install};
 use pay::pay;
-use payment::{Payment, Receipt, status};
-use shop::{Shop, authenticate};
+use payment::{Outcome, Payment, status};
+use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 
 #[derive(serde::Deserialize)]
@@ -22,8 +32,9 @@ async fn handle(
     State(shop): State<Shop>,
     headers: HeaderMap,
     Json(order): Json<Order>,
-) -> Result<Json<Receipt>> {
+) -> axum::response::Result<Json<Outcome>> {
     let header = |name| headers.get(name)?.to_str().ok();
+    // `authenticate` is only a stand-in. Replace it with your own check.
     let customer = header("authorization").and_then(authenticate);
     let customer = customer.ok_or(StatusCode::UNAUTHORIZED)?;
     let key = header("idempotency-key").unwrap_or_default();
@@ -32,8 +43,8 @@ async fn handle(
         "send an Idempotency-Key of 1 to 255 characters",
     ))?;
     match pay(shop, payment).await {
-        Ok(Receipt::Declined) => Err(StatusCode::PAYMENT_REQUIRED.into()),
-        Ok(receipt) => Ok(Json(receipt)),
+        Ok(Outcome::Declined) => Err(StatusCode::PAYMENT_REQUIRED.into()),
+        Ok(outcome) => Ok(Json(outcome)),
         Err(error) => {
             eprintln!("payment failed: {error:#}");
             Err(match StatusCode::from_u16(status(&error)) {
@@ -50,7 +61,7 @@ async fn main() -> anyhow::Result<()> {
     install(locks.clone())?;
     let routes = Router::new().route("/pay", post(handle));
     let routes = routes.with_state(Shop::from_env().await?);
-    let listener = tokio::net::TcpListener::bind(std::env::var("LISTEN")?).await?;
+    let listener = tokio::net::TcpListener::bind(setting("LISTEN")?).await?;
     let server = axum::serve(listener, routes).with_graceful_shutdown(sigterm()?);
     serve_then_shut_down(server, &locks).await
 }

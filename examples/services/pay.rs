@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
 use lock_runtime::{LockError, distributed_lock};
 
-use crate::payment::{Payment, Receipt};
+use crate::payment::{Outcome, Payment};
 use crate::shop::Shop;
 
 #[distributed_lock(keys = ["pay:{payment.id}", "account:{payment.customer}"], ttl = "8s", wait = "5s",
     remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
-async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Receipt> {
+async fn pay_from_balance(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
     if shop.balance(tx, payment.customer).await? < payment.cents {
-        return Ok(Receipt::Declined);
+        return Ok(Outcome::Declined);
     }
     shop.debit(tx, &payment).await
 }
@@ -22,16 +21,16 @@ const MAY_REPEAT_FOR: Duration = Duration::from_secs(5 * 3600);
 
 #[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
     database = shop.db, lease = lease, on_lost = continue)]
-async fn pay_with_key(shop: Shop, payment: Payment) -> Result<Receipt> {
-    if let Some(receipt) = shop.booking(&payment).await? {
-        return Ok(receipt);
+async fn pay_with_key(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
+    if let Some(outcome) = shop.booking(&payment).await? {
+        return Ok(outcome);
     }
     match lease.point_of_no_return().await {
         Err(LockError::InDoubt { age, .. }) if age < MAY_REPEAT_FOR => {}
         passed => passed?,
     }
     match shop.charge_with_key(&payment.id, &payment).await {
-        Ok(receipt) => shop.book(&payment, receipt).await,
+        Ok(outcome) => shop.book(&payment, outcome).await,
         Err(error) if error.is_connect() => {
             lease.nothing_happened().await?;
             Err(error.into())
@@ -42,13 +41,13 @@ async fn pay_with_key(shop: Shop, payment: Payment) -> Result<Receipt> {
 
 #[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
     database = shop.db, lease = lease)]
-async fn pay_at_most_once(shop: Shop, payment: Payment) -> Result<Receipt> {
-    if let Some(receipt) = shop.booking(&payment).await? {
-        return Ok(receipt);
+async fn pay_at_most_once(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
+    if let Some(outcome) = shop.booking(&payment).await? {
+        return Ok(outcome);
     }
     lease.point_of_no_return().await?;
     match shop.charge(&payment).await {
-        Ok(receipt) => shop.book(&payment, receipt).await,
+        Ok(outcome) => shop.book(&payment, outcome).await,
         Err(error) if error.is_connect() => {
             lease.nothing_happened().await?;
             Err(error.into())
@@ -57,8 +56,8 @@ async fn pay_at_most_once(shop: Shop, payment: Payment) -> Result<Receipt> {
     }
 }
 
-/// In the tests, the last digit of the customer chooses the recipe.
-pub(crate) async fn pay(shop: Shop, payment: Payment) -> Result<Receipt> {
+/// So that you can try all three, the last digit of the customer chooses the recipe.
+pub(crate) async fn pay(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
     match payment.customer % 10 {
         1 => pay_from_balance(shop, payment).await,
         2 => pay_with_key(shop, payment).await,

@@ -1,5 +1,6 @@
 //! The recipe for tokio-postgres.
 
+#[path = "../../../examples/drivers/tokio_postgres.rs"]
 mod recipe;
 
 use super::Done;

@@ -10,8 +10,8 @@ use actix_web::web::{Data, Json, post};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer};
 use lock_runtime::{LockManager, install};
 use pay::pay;
-use payment::{Payment, Receipt, status};
-use shop::{Shop, authenticate};
+use payment::{Outcome, Payment, status};
+use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 use tokio::runtime::Handle;
 
@@ -27,6 +27,7 @@ async fn handle(
     Json(order): Json<Order>,
 ) -> HttpResponse {
     let header = |name| request.headers().get(name)?.to_str().ok();
+    // `authenticate` is only a stand-in. Replace it with your own check.
     let Some(customer) = header("authorization").and_then(authenticate) else {
         return HttpResponse::Unauthorized().finish();
     };
@@ -37,8 +38,8 @@ async fn handle(
     // The runtime of a worker ends with its last connection. That would stop a payment whose client has hung up.
     let paid = main_runtime.spawn(pay(Shop::clone(&shop), payment)).await;
     match paid.unwrap_or_else(|panic| Err(panic.into())) {
-        Ok(Receipt::Declined) => HttpResponse::PaymentRequired().finish(),
-        Ok(receipt) => HttpResponse::Ok().json(receipt),
+        Ok(Outcome::Declined) => HttpResponse::PaymentRequired().finish(),
+        Ok(outcome) => HttpResponse::Ok().json(outcome),
         Err(error) => {
             eprintln!("payment failed: {error:#}");
             match StatusCode::from_u16(status(&error)) {
@@ -64,6 +65,6 @@ async fn main() -> anyhow::Result<()> {
             .route("/pay", post().to(handle))
     })
     .shutdown_signal(sigterm()?)
-    .bind(std::env::var("LISTEN")?)?;
+    .bind(setting("LISTEN")?)?;
     serve_then_shut_down(server.run(), &locks).await
 }

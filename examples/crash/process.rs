@@ -1,0 +1,66 @@
+//! Starts a seller as a process of its own, sends it orders, and prints its answers.
+
+use std::io::{Write, stdout};
+use std::path::Path;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use crate::seller::{Order, Pause};
+
+pub(crate) struct Process {
+    name: &'static str,
+    child: Child,
+    orders: ChildStdin,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+impl Process {
+    pub(crate) fn start(name: &'static str, file: &Path, has_attribute: bool) -> Result<Self> {
+        let mut child = Command::new(std::env::current_exe()?)
+            .arg("--sell-from")
+            .arg(file)
+            .args((!has_attribute).then_some("--without-attribute"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let id = child.id().context("the seller has ended")?;
+        writeln!(stdout(), "Seller {name} is process {id}.")?;
+        let orders = child.stdin.take().context("the seller has no input")?;
+        let answers = child.stdout.take().context("the seller has no output")?;
+        Ok(Self {
+            name,
+            child,
+            orders,
+            answers: BufReader::new(answers).lines(),
+        })
+    }
+
+    pub(crate) async fn order(&mut self, id: i64) -> Result<()> {
+        self.order_until(id, Pause::Never).await
+    }
+
+    pub(crate) async fn order_until(&mut self, id: i64, pause: Pause) -> Result<()> {
+        let line = serde_json::to_string(&Order { id, pause })? + "\n";
+        self.orders.write_all(line.as_bytes()).await?;
+        let answer = self.answers.next_line().await?;
+        let answer = answer.with_context(|| format!("seller {} has ended", self.name))?;
+        Ok(writeln!(stdout(), "  {}, order {id}: {answer}", self.name)?)
+    }
+
+    /// On Unix, this is `SIGKILL`, so the process cannot clean up.
+    pub(crate) async fn kill(mut self) -> Result<()> {
+        writeln!(stdout(), "  {} is killed", self.name)?;
+        Ok(self.child.kill().await?)
+    }
+
+    pub(crate) async fn stop(mut self) -> Result<()> {
+        drop(self.orders);
+        let status = self.child.wait().await?;
+        ensure!(status.success(), "seller {}: {status}", self.name);
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! `docs/attribute.md` describes the arguments that the macro reads, and the combinations that it accepts.
+
+#[path = "../../../../tests/src/conflicts.rs"]
+#[expect(unreachable_pub, dead_code, reason = "other crates use this file too")]
+mod table;
+
+use super::messages;
+use crate::args::ARGUMENTS;
+
+/// The name of each argument in the table, and the argument with a value that is not its default.
+fn settings() -> Vec<(String, String)> {
+    let optional = ARGUMENTS
+        .iter()
+        .filter(|it| !["key", "ttl"].contains(&it.name));
+    let settings = optional.map(|argument| {
+        let written = format!("{} = {}", argument.name, argument.example);
+        match argument.name {
+            "release" | "redis" | "extend" => (written.clone(), written),
+            name => (name.to_owned(), written),
+        }
+    });
+    settings.collect()
+}
+
+#[test]
+fn it_refuses_exactly_the_combinations_of_the_table() {
+    let settings = settings();
+    for name in table::rows().concat().into_iter().flat_map(table::names) {
+        assert!(settings.iter().any(|it| it.0 == name), "unknown: {name}");
+    }
+    let bases: [&[&str]; 7] = [
+        &[],
+        &["cron"],
+        &["lease"],
+        &["remember"],
+        &["database", "transaction"],
+        &["database", "transaction", "remember"],
+        &["database", "transaction", "remember", "request"],
+    ];
+    let pairs = (0..settings.len()).flat_map(|last| (0..=last).map(move |first| [first, last]));
+    for (pair, base) in pairs.flat_map(|pair| bases.map(|base| (pair, base))) {
+        let chosen = settings.iter().enumerate();
+        let chosen = chosen.filter(|(index, it)| pair.contains(index) || base.contains(&&*it.0));
+        let (names, written): (Vec<_>, Vec<_>) = chosen.map(|(_, it)| (&*it.0, &*it.1)).unzip();
+        let key = if names.contains(&"keys") {
+            ""
+        } else {
+            r#"key = "k","#
+        };
+        let found = messages(&format!(r#"{key} ttl = "8s", {}"#, written.join(", ")));
+        let is_allowed = table::allows(&names);
+        assert_eq!(found.is_empty(), is_allowed, "{names:?}: {found:?}");
+    }
+}
+
+#[test]
+fn each_argument_is_in_one_group_and_its_section_begins_with_it() {
+    let overview = table::PAGE.lines().filter(|line| line.starts_with("| ["));
+    let listed: Vec<Vec<_>> = overview.map(|row| table::names(row).collect()).collect();
+    let mut groups = Vec::new();
+    for group in table::PAGE.split("\n## ").filter(|it| it.contains("### ")) {
+        let sections = group.split("\n### `").skip(1).map(|section| {
+            let (name, text) = section.split_once("`\n\n").expect("a heading");
+            assert!(text.starts_with(&format!("`{name}")), "{name}");
+            name
+        });
+        groups.push(sections.collect::<Vec<_>>());
+    }
+    assert_eq!(listed, groups);
+    let mut documented = groups.concat();
+    let mut read: Vec<_> = ARGUMENTS.iter().map(|argument| argument.name).collect();
+    documented.sort_unstable();
+    read.sort_unstable();
+    assert_eq!(documented, read);
+}

@@ -1,0 +1,153 @@
+//! The payment, the webhook and the transfer each commit once, whatever interrupts them.
+
+use crate::transactions::*;
+use futures_util::future::join_all;
+use lock_tests::{DEADLINE, Fleet, eventually_async};
+use tokio::task::JoinHandle;
+
+mod pay {
+    include!("pay.rs");
+
+    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
+        pay(db, 7, "a".to_owned(), 5).await.map(drop)
+    }
+}
+
+mod webhook {
+    include!("webhook.rs");
+
+    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
+        on_invoice_paid(db, "a".to_owned(), 1, 5).await
+    }
+}
+
+mod transfer {
+    use super::*;
+    include!("transfer.rs");
+
+    pub(super) async fn call(db: PgPool) -> anyhow::Result<()> {
+        assert!(transfer(db, "a".to_owned(), 1, 2, 5).await?);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn refusals_and_opposite_directions_keep_the_sum() {
+        let (postgres, db) = shop().await;
+        let send = |id: &str, from, to, cents| {
+            alone().scope(transfer(db.clone(), id.to_owned(), from, to, cents))
+        };
+        assert!(!send("too much", 1, 2, 101).await.unwrap());
+        send("unknown receiver", 1, 3, 5).await.unwrap_err();
+        assert!(send("to itself", 1, 1, 5).await.unwrap());
+        let other = send("to itself", 1, 2, 5).await.unwrap_err().downcast();
+        assert!(matches!(other, Ok(LockError::Conflict { .. })), "{other:?}");
+        let (there, back) = tokio::join!(send("a", 1, 2, 30), send("a", 2, 1, 10));
+        assert!(there.unwrap() && back.unwrap());
+        let balances = postgres.query("SELECT cents FROM accounts ORDER BY id");
+        assert_eq!(balances, "80\n120");
+    }
+}
+
+const BOOKS: &str = "SELECT (SELECT count(*) FROM bookings), (SELECT paid FROM invoices), min(cents), max(cents) FROM accounts";
+const NOTHING: &str = "0|0|100|100";
+const EACH_ONCE: &str = "1|5|95|105";
+
+async fn shop() -> (Postgres, PgPool) {
+    let (postgres, db) = start().await;
+    for table in [
+        "bookings (id bigserial, customer bigint, cents bigint)",
+        "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",
+        "accounts AS SELECT generate_series(1, 2)::bigint AS id, 100::bigint AS cents",
+    ] {
+        postgres.query(&format!("CREATE TABLE {table}"));
+    }
+    (postgres, db)
+}
+
+type Call = JoinHandle<anyhow::Result<()>>;
+
+fn call_each(locks: &LockManager, db: &PgPool) -> [Call; 3] {
+    [
+        tokio::spawn(locks.scope(pay::call(db.clone()))),
+        tokio::spawn(locks.scope(webhook::call(db.clone()))),
+        tokio::spawn(locks.scope(transfer::call(db.clone()))),
+    ]
+}
+
+async fn successes(calls: [Call; 3]) -> usize {
+    let ended = join_all(calls).await;
+    ended.into_iter().flatten().flatten().count()
+}
+
+/// Each body waits at its last statement, until the returned transaction ends. The transfer has debited its sender.
+async fn halfway(
+    locks: &LockManager,
+    postgres: &Postgres,
+    db: &PgPool,
+) -> ([Call; 3], sqlx::PgTransaction<'static>) {
+    let mut gate = db.begin().await.unwrap();
+    let close =
+        "LOCK bookings, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
+    sqlx::raw_sql(close).execute(&mut *gate).await.unwrap();
+    let calls = call_each(locks, db);
+    until(postgres, WAITING, "3").await;
+    (calls, gate)
+}
+
+async fn retry(locks: &LockManager, postgres: &Postgres, db: &PgPool) {
+    eventually_async(2 * DEADLINE, "the retries succeed", || async {
+        successes(call_each(locks, db)).await == 3
+    })
+    .await;
+    assert_eq!(postgres.query(BOOKS), EACH_ONCE);
+}
+
+#[tokio::test]
+async fn a_hang_up_and_a_rollout_let_each_call_end() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+    let old = fleet.patient_manager().await;
+    let (calls, gate) = halfway(&old, &postgres, &db).await;
+    calls.iter().for_each(Call::abort);
+    assert_eq!(successes(calls).await, 0);
+    let (report, opened) = tokio::join!(biased; old.shutdown(DEADLINE), gate.rollback());
+    opened.unwrap();
+    assert_eq!((report.stopped, &*postgres.query(BOOKS)), (0, EACH_ONCE));
+    retry(&fleet.patient_manager().await, &postgres, &db).await;
+}
+
+#[tokio::test]
+async fn a_crash_of_the_database_commits_nothing_and_a_retry_commits_once() {
+    let (fleet, (mut postgres, db)) = (Fleet::start(1), shop().await);
+    let locks = fleet.patient_manager().await;
+    let (calls, _gate) = halfway(&locks, &postgres, &db).await;
+    postgres.crash();
+    assert_eq!(successes(calls).await, 0);
+    postgres.start_again();
+    assert_eq!(postgres.query(BOOKS), NOTHING);
+    retry(&locks, &postgres, &db).await;
+}
+
+#[tokio::test]
+async fn calls_that_are_stopped_halfway_commit_nothing_and_a_retry_commits_once() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+    let old = fleet.patient_manager().await;
+    let (calls, gate) = halfway(&old, &postgres, &db).await;
+    assert_eq!(old.shutdown(Duration::ZERO).await.stopped, 3);
+    assert_eq!(successes(calls).await, 0);
+    gate.rollback().await.unwrap();
+    assert_eq!(postgres.query(BOOKS), NOTHING);
+    retry(&fleet.patient_manager().await, &postgres, &db).await;
+}
+
+#[tokio::test]
+async fn two_replicas_commit_once_while_redis_is_down() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+    let (one, other) = (fleet.manager(), fleet.manager());
+    fleet.servers()[0].kill();
+    let (calls, gate) = halfway(&one, &postgres, &db).await;
+    let duplicates = call_each(&other, &db);
+    gate.rollback().await.unwrap();
+    assert_eq!(successes(calls).await, 3);
+    successes(duplicates).await;
+    retry(&other, &postgres, &db).await;
+}

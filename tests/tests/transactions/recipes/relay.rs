@@ -1,0 +1,51 @@
+//! The outbox. Only the empty function at the end of its recipe is replaced.
+
+use crate::transactions::{start, until};
+use lock_tests::{DEADLINE, Disk, Fleet, eventually};
+use std::sync::Mutex;
+include!("outbox.rs");
+
+static PUBLISHED: Mutex<Vec<i64>> = Mutex::new(Vec::new());
+
+fn published() -> Vec<i64> {
+    PUBLISHED.lock().unwrap().clone()
+}
+
+/// A message names what happens at its first attempt.
+async fn publish(id: i64, message: &str) -> anyhow::Result<()> {
+    let is_first = !published().contains(&id);
+    PUBLISHED.lock().unwrap().push(id);
+    match message {
+        "fails" if is_first => anyhow::bail!("the broker is down"),
+        "panics" if is_first => panic!("a bug"),
+        "hangs" if is_first => std::future::pending().await,
+        _ => Ok(()),
+    }
+}
+
+#[tokio::test]
+async fn no_message_is_lost_in_a_failure_a_rollout_or_an_outage() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
+    postgres.query(
+        "CREATE TABLE outbox (id bigserial, message text);
+         INSERT INTO outbox (message) VALUES ('fails'), ('panics'), ('hangs'), ('works')",
+    );
+    let old = fleet.patient_manager().await;
+    start_relay(&old, db.clone());
+    eventually(DEADLINE, "the third message hangs", || {
+        published().len() == 5
+    })
+    .await;
+    old.shutdown(DEADLINE).await;
+
+    let replicas = [fleet.patient_manager().await, fleet.patient_manager().await];
+    fleet.servers()[0].kill();
+    for locks in &replicas {
+        start_relay(locks, db.clone());
+        assert!(!locks.ready().await);
+    }
+    assert_eq!(published(), [1, 1, 2, 2, 3]);
+    fleet.servers()[0].restart(Disk::Lose).await;
+    until(&postgres, "SELECT count(*) FROM outbox", "0").await;
+    assert_eq!(published(), [1, 1, 2, 2, 3, 3, 4]);
+}
