@@ -14,6 +14,9 @@ use std::time::Duration;
 /// sometimes try again.
 pub const FAILOVER: Duration = Duration::from_secs(60);
 
+/// With a longer period, it takes long until an old primary becomes a replica.
+const PUBLISH_PERIOD: Duration = Duration::from_millis(250);
+
 /// After this time without an answer, a server counts as down.
 const DOWN_AFTER: Duration = Duration::from_secs(1);
 
@@ -242,11 +245,16 @@ impl SentinelDeployment {
 
     /// Asks the first Sentinel for a failover, as an operator does, and waits until the group has a new primary.
     pub async fn fail_over(&self, group: &Group) {
-        let sentinel = &self.sentinels[0];
-        let old = primary(sentinel, group);
+        let (sentinel, others) = self.sentinels.split_first().expect("a Sentinel");
+        let old = primary(sentinel, group).expect("the Sentinel answers");
+        // The others are not asked. If the promotion is not announced within four periods, they turn the new primary into a replica again.
+        for other in others {
+            set_period(other, FAILOVER);
+        }
+        let has_moved = |sentinel| primary(sentinel, group).is_some_and(|port| port != old);
         let what = format!("a failover of {}", group.name);
         eventually(FAILOVER, &what, || {
-            if primary(sentinel, group) != old {
+            if has_moved(sentinel) {
                 return Ok(());
             }
             // A Sentinel rejects this during a failover. On a busy machine, it may give up a failover, so it is asked
@@ -255,6 +263,10 @@ impl SentinelDeployment {
             Err(format!("{asked:?}"))
         })
         .await;
+        for other in others {
+            eventually(FAILOVER, "each Sentinel knows it", || has_moved(other)).await;
+            set_period(other, PUBLISH_PERIOD);
+        }
     }
 
     /// Waits until a server other than `old` is the primary, and returns it. Most Sentinels and the server itself
@@ -283,17 +295,7 @@ impl SentinelDeployment {
 
     async fn wait_until_all_are_known(&self, replicas: usize) {
         for sentinel in &self.sentinels {
-            // Makes the Sentinels exchange their state more often than every two seconds. Otherwise, it takes long
-            // until an old primary becomes a replica. Servers before 7.0 reject this command.
-            let command = [
-                "SENTINEL",
-                "DEBUG",
-                "PUBLISH-PERIOD",
-                "250",
-                "INFO-PERIOD",
-                "1000",
-            ];
-            let _ = sentinel.try_command::<()>(&command);
+            set_period(sentinel, PUBLISH_PERIOD);
         }
         for (group, sentinel) in self
             .groups
@@ -339,6 +341,20 @@ impl Group {
     pub fn servers(&self) -> &[RedisServer] {
         &self.servers
     }
+}
+
+/// Sets how often a Sentinel announces its state. Servers before 7.0 reject this command, and keep two seconds.
+fn set_period(sentinel: &RedisServer, period: Duration) {
+    let period = period.as_millis().to_string();
+    let command = [
+        "SENTINEL",
+        "DEBUG",
+        "PUBLISH-PERIOD",
+        &period,
+        "INFO-PERIOD",
+        "1000",
+    ];
+    let _ = sentinel.try_command::<()>(&command);
 }
 
 /// The port of the primary, as a Sentinel reports it.

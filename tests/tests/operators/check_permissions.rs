@@ -19,15 +19,15 @@ impl Deployment {
         // The normal user of the test servers may use keys without the prefix, but the documented one may not.
         let server = RedisServer::options().everything_permitted().start();
         server.command::<()>(&acl::command());
+        // The manager connects as soon as it is built, so the rules come first.
+        server.command::<()>(&[&["ACL", "SETUSER", "shop"], rules].concat());
 
         let locks = LockManager::builder()
             .node(format!("redis://shop:password@{}", server.name()))
             .node_timeout(NODE_TIMEOUT)
             .prefix("shop:");
         let locks = locks.build().expect("the configuration is valid");
-        let deployment = Self { server, locks };
-        deployment.change_user(rules);
-        deployment
+        Self { server, locks }
     }
 
     fn change_user(&self, rules: &[&str]) {
