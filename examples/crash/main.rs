@@ -66,7 +66,7 @@ async fn run() -> Result<ExitCode> {
     let is_right = books::check(&db, ORDERS).await?;
     db.close().await;
     let hint = if has_attribute {
-        "Now compare this with --without-attribute."
+        "The attribute is in examples/crash/seller.rs. Now compare this with --without-attribute."
     } else {
         "A transaction has undone the half payment. But it cannot tell a retry from a new order."
     };
@@ -84,8 +84,12 @@ async fn sell(file: &Path, has_attribute: bool) -> Result<()> {
     writeln!(stdout(), "\nB crashes in the middle of its work.")?;
     b.order_until(4, Pause::BeforeAnswer).await?;
     b.order_until(5, Pause::Halfway).await?;
-    // Order 6 cannot begin while B is in its transaction.
-    tokio::try_join!(a.order(6), b.kill())?;
+    b.kill().await?;
+    writeln!(
+        stdout(),
+        "  the charge of order 5 was not committed, so it is undone"
+    )?;
+    a.order(6).await?;
 
     writeln!(stdout(), "\nClients 4 and 5 got no answer, so they retry.")?;
     tokio::try_join!(a.order(4), c.order(5))?;

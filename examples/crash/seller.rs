@@ -43,7 +43,7 @@ async fn charge_and_issue(tx: &mut SqliteConnection, order: Order) -> Result<i64
     let charge = sqlx::query("INSERT INTO charges (client, euros) VALUES ($1, $2)");
     charge.bind(order.id).bind(PRICE).execute(&mut *tx).await?;
     if order.pause == Pause::Halfway {
-        writeln!(stdout(), "charged, but there is no ticket yet")?;
+        writeln!(stdout(), "charged in the books, but there is no ticket yet")?;
         tokio::time::sleep(Duration::from_secs(30)).await;
     }
     let issue = sqlx::query_scalar("INSERT INTO tickets (client) VALUES ($1) RETURNING id");

@@ -1,6 +1,6 @@
 //! Stands for a card provider, so that you can try the services. It accepts each charge, and prints it.
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
@@ -13,7 +13,8 @@ const MAX_KEYS: usize = 100_000;
 #[derive(Default)]
 struct Provider {
     last_number: u64,
-    keys: HashMap<String, u64>,
+    /// The oldest key is first.
+    keys: VecDeque<(String, u64)>,
 }
 
 impl Provider {
@@ -24,18 +25,36 @@ impl Provider {
         let [action, id, cents, _process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             bail!("not a request: {line:?}");
         };
-        self.last_number += 1;
-        let mut number = self.last_number;
-        if action == "charge_with_key" {
-            if self.keys.len() == MAX_KEYS {
-                self.keys.clear();
-            }
-            number = *self.keys.entry(id.to_owned()).or_insert(number);
-        }
-        if action != "number" && number == self.last_number {
-            println!("charge {number}: {cents} cents for {id}");
-        }
+        let number = match action {
+            "number" => self.next_number(),
+            "charge" => self.charge(id, cents),
+            "charge_with_key" => self.charge_once(id, cents),
+            _ => bail!("unknown action: {action}"),
+        };
         Ok(write!(stream, r#"{{"charge":{number}}}"#)?)
+    }
+
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn charge(&mut self, id: &str, cents: &str) -> u64 {
+        let number = self.next_number();
+        println!("charge {number}: {cents} cents for {id}");
+        number
+    }
+
+    fn charge_once(&mut self, key: &str, cents: &str) -> u64 {
+        if let Some((_, number)) = self.keys.iter().find(|(known, _)| known == key) {
+            return *number;
+        }
+        if self.keys.len() == MAX_KEYS {
+            self.keys.pop_front();
+        }
+        let number = self.charge(key, cents);
+        self.keys.push_back((key.to_owned(), number));
+        number
     }
 }
 

@@ -22,10 +22,10 @@
 //! The default `node_timeout` is 250 ms instead of 50 ms, and `FindingKind` has other variants. Errors, reports and log lines have other words
 //! and targets. An outage is a throttled `ERROR` without `attempts`, instead of a `WARN`.
 //!
+//! The rest of this paragraph applies to an upgrade from 8cbbeeb too.
 //! A call can get `Overloaded`, and a damaged record gives `Unreadable` instead of `NoQuorum`. Nodes in memory refuse future ticks.
 //! With several nodes, `check` fails if `INFO` is forbidden or hides restarts. First calls wait for their connections, and `shutdown` can exceed
 //! its limit while the nodes confirm thousands of releases. The example `cron` locks `cron:report` instead of `cron:clean-up`.
-//! Builds before ae43821 differ in these points too.
 //!
 //! The label `node` of the metrics is now `lock_node`, so install the current rules. To keep your own queries, add this to the scrape job:
 //!

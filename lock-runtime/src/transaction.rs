@@ -36,7 +36,8 @@
 //!
 //! # Transactions under one lock
 //!
-//! Inside a leader, a job or another guarded function, transactions take turns. A call queues for its turn before it takes its own locks.
+//! Inside a leader, a job or another guarded function, transactions take turns, unless the enclosing lock has permits.
+//! A call queues for its turn before it takes its own locks.
 //! If one of them is busy, the call gives up its turn and waits for that lock. Then it keeps the lock while it waits for the next turn.
 //! If no turn comes within a second or a third of `ttl`, it releases the lock and begins again.
 //!

@@ -58,6 +58,10 @@ pub fn allows(settings: &[&str]) -> bool {
 
 /// Each pair of settings, and whether a call by hand or `lockctl` has to refuse it.
 pub fn pairs() -> Vec<([&'static str; 2], bool)> {
+    let refusals = rows().into_iter().filter(|row| row[2].contains('`'));
+    for name in refusals.flat_map(|row| names(row[0]).chain(names(row[2]))) {
+        assert!(SETTINGS.contains(&name), "add {name} to the settings");
+    }
     let pairs = (0..SETTINGS.len())
         .flat_map(|last| (0..last).map(move |first| [SETTINGS[first], SETTINGS[last]]));
     let is_refused = |pair: [&str; 2]| {

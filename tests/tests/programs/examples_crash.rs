@@ -23,7 +23,7 @@ async fn run(arguments: &[&str]) -> (Option<i32>, Vec<String>) {
     }
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
     let position = |text| lines.iter().position(|line| line.contains(text)).unwrap();
-    assert!(position("order 5: charged, but") < position("B is killed"));
+    assert!(position("order 5: charged in") < position("B is killed"));
     (status.code(), lines)
 }
 

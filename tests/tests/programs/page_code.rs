@@ -51,11 +51,21 @@ fn the_rust_of_each_page_is_compiled() {
     assert!(count > 20, "only {count} blocks were found");
 }
 
-/// The names before ` = `, without those that the table leaves to its introduction or to the reader.
-fn arguments(text: &str) -> BTreeSet<&str> {
-    let before = text.rsplit(" = ").skip(1);
-    let names = before.filter_map(|it| it.rsplit([' ', '`', '(']).next());
-    names.filter(|it| !["ttl", "zone"].contains(it)).collect()
+/// Each `name = value`, without those that the table leaves to its introduction or to the reader.
+fn arguments(list: &str) -> BTreeSet<String> {
+    // In the recipe for cards, the id of a payment includes its customer.
+    let list = list
+        .replace("{payment.id}", "{customer}:{id}")
+        .replace("shop.", "");
+    let mut depth = 0;
+    let arguments = list.split(|character| {
+        depth += i32::from("([".contains(character)) - i32::from(")]".contains(character));
+        character == ',' && depth == 0
+    });
+    let is_listed =
+        |it: &&str| it.contains(" = ") && !it.starts_with("ttl") && !it.starts_with("zone");
+    let arguments = arguments.map(str::trim).filter(is_listed);
+    arguments.map(str::to_owned).collect()
 }
 
 #[test]
@@ -71,9 +81,18 @@ fn each_goal_in_the_readme_has_the_arguments_of_its_recipe() {
         let page = file(page);
         let mut sections = page.split("\n##").map(|it| it.trim_start_matches('#'));
         let recipe = sections.find(|it| anchor(it.lines().next().unwrap().trim()) == section);
-        let attributes = recipe.unwrap().split("#[distributed_lock").skip(1);
+        let recipe = recipe.unwrap();
+        let attributes = recipe.split("#[distributed_lock(").skip(1);
         let attributes = attributes.map(|rest| rest.split_once(")]\n").unwrap().0);
         let printed: BTreeSet<_> = attributes.flat_map(arguments).collect();
-        assert_eq!(arguments(row), printed, "{link}");
+        let code = row.split('`').skip(1).step_by(2);
+        let listed: BTreeSet<_> = code.flat_map(arguments).collect();
+        assert_eq!(listed, printed, "{link}");
+        if printed.is_empty() {
+            let methods = |text: &str| {
+                ["lead(", ".name(", ".ttl(", ".restart(", ".run("].map(|it| text.contains(it))
+            };
+            assert_eq!([methods(row), methods(recipe)], [[true; 5]; 2], "{link}");
+        }
     }
 }

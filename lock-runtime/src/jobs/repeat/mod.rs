@@ -68,7 +68,7 @@ impl LockManager {
     /// | met an outage, was ahead of the nodes' clocks, or ended before it reached a job | after a pause that grows to at most ten seconds |
     /// | failed, panicked or lost its lock | at the next of its [attempts](Repeat::attempts), which count for each job separately |
     /// | had invalid settings, or `tick` | never, because `repeat` logs the error and returns it |
-    /// | had an invalid key | when another job of the closure is due. This job is skipped. |
+    /// | had an invalid key | when another job of the closure is due. Only the first call returns the error, and later ones skip this job. |
     /// | had neither `cron` nor `every` | every few seconds, with a warning |
     ///
     /// `repeat` reads the wall clock about every ten seconds, so it follows a clock that is set.

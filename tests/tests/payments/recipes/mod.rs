@@ -368,6 +368,10 @@ mod with_provider {
             let charge = format!("charge {number}: 500 cents for {}", id(payment));
             provider.expect(&charge).await;
         }
+        // Without its result and its booking, the service sends the same key again.
+        backend.postgres.query("TRUNCATE bookings, lock_claims_v1");
+        let repeat = service.retry("2:a").await;
+        assert_eq!(repeat, Some((200, r#"{"charge":3}"#.to_owned())));
     }
 }
 

@@ -5,7 +5,6 @@ mod once;
 mod relay;
 
 use super::*;
-use futures_util::future::join_all;
 
 #[test]
 fn the_pages_print_these_recipes() {
@@ -36,8 +35,21 @@ mod entries {
     #[tokio::test]
     async fn callers_that_share_no_lock_do_not_overdraw_the_account() {
         let (postgres, db) = account_with_100_cents().await;
-        let calls = join_all((0..8).map(|_| alone().scope(withdraw(&db, 1, 60)))).await;
-        assert_eq!(calls.iter().flatten().count(), 1, "{calls:?}");
+        // Both callers read the balance before either can write.
+        let mut gate = db.begin().await.unwrap();
+        let close = sqlx::query("LOCK entries IN SHARE MODE");
+        close.execute(&mut *gate).await.unwrap();
+        let writers =
+            "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'entries'::regclass";
+        let (first, second, ()) = tokio::join!(
+            alone().scope(withdraw(&db, 1, 60)),
+            alone().scope(withdraw(&db, 1, 60)),
+            async {
+                until(&postgres, writers, "2").await;
+                gate.rollback().await.unwrap();
+            }
+        );
+        assert!(first.is_ok() != second.is_ok(), "{first:?} {second:?}");
         assert_eq!(postgres.query("SELECT sum(cents) FROM entries"), "40");
     }
 

@@ -74,9 +74,10 @@ fn call_each(locks: &LockManager, db: &PgPool) -> [Call; 3] {
     ]
 }
 
-async fn successes(calls: [Call; 3]) -> usize {
-    let ended = join_all(calls).await;
-    ended.into_iter().flatten().flatten().count()
+/// Returns the errors.
+async fn ended(calls: [Call; 3]) -> Vec<anyhow::Error> {
+    let ended = join_all(calls).await.into_iter();
+    ended.filter_map(|call| call.unwrap().err()).collect()
 }
 
 /// Each body waits at its last statement, until the returned transaction ends. The transfer has debited its sender.
@@ -96,7 +97,10 @@ async fn halfway(
 
 async fn retry(locks: &LockManager, postgres: &Postgres, db: &PgPool) {
     eventually_async(2 * DEADLINE, "the retries succeed", || async {
-        successes(call_each(locks, db)).await == 3
+        let errors = ended(call_each(locks, db)).await;
+        errors
+            .first()
+            .map_or(Ok(()), |error| Err(format!("{error:#}")))
     })
     .await;
     assert_eq!(postgres.query(BOOKS), EACH_ONCE);
@@ -107,8 +111,10 @@ async fn a_hang_up_and_a_rollout_let_each_call_end() {
     let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
     let old = fleet.patient_manager().await;
     let (calls, gate) = halfway(&old, &postgres, &db).await;
-    calls.iter().for_each(Call::abort);
-    assert_eq!(successes(calls).await, 0);
+    for call in calls {
+        call.abort();
+        assert!(call.await.unwrap_err().is_cancelled());
+    }
     let (report, opened) = tokio::join!(biased; old.shutdown(DEADLINE), gate.rollback());
     opened.unwrap();
     assert_eq!((report.stopped, &*postgres.query(BOOKS)), (0, EACH_ONCE));
@@ -121,8 +127,7 @@ async fn a_crash_of_the_database_commits_nothing_and_a_retry_commits_once() {
     let locks = fleet.patient_manager().await;
     let (calls, _gate) = halfway(&locks, &postgres, &db).await;
     postgres.crash();
-    assert_eq!(successes(calls).await, 0);
-    postgres.start_again();
+    assert_eq!(ended(calls).await.len(), 3);
     assert_eq!(postgres.query(BOOKS), NOTHING);
     retry(&locks, &postgres, &db).await;
 }
@@ -133,7 +138,11 @@ async fn calls_that_are_stopped_halfway_commit_nothing_and_a_retry_commits_once(
     let old = fleet.patient_manager().await;
     let (calls, gate) = halfway(&old, &postgres, &db).await;
     assert_eq!(old.shutdown(Duration::ZERO).await.stopped, 3);
-    assert_eq!(successes(calls).await, 0);
+    let errors = ended(calls).await;
+    let lost = errors
+        .iter()
+        .filter(|it| matches!(it.downcast_ref(), Some(LockError::Lost { .. })));
+    assert_eq!(lost.count(), 3, "{errors:?}");
     gate.rollback().await.unwrap();
     assert_eq!(postgres.query(BOOKS), NOTHING);
     retry(&fleet.patient_manager().await, &postgres, &db).await;
@@ -145,9 +154,14 @@ async fn two_replicas_commit_once_while_redis_is_down() {
     let (one, other) = (fleet.manager(), fleet.manager());
     fleet.servers()[0].kill();
     let (calls, gate) = halfway(&one, &postgres, &db).await;
-    let duplicates = call_each(&other, &db);
+    // The duplicates wait for the rows of the first calls, and give up.
+    let errors = ended(call_each(&other, &db)).await;
+    let busy = errors
+        .iter()
+        .filter(|it| it.downcast_ref().is_some_and(LockError::is_busy));
+    assert_eq!(busy.count(), 3, "{errors:?}");
     gate.rollback().await.unwrap();
-    assert_eq!(successes(calls).await, 3);
-    successes(duplicates).await;
+    let errors = ended(calls).await;
+    assert!(errors.is_empty(), "{errors:?}");
     retry(&other, &postgres, &db).await;
 }

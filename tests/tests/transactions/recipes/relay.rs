@@ -1,7 +1,7 @@
 //! The outbox. Only the empty function at the end of its recipe is replaced.
 
 use crate::transactions::{start, until};
-use lock_tests::{DEADLINE, Disk, Fleet, eventually};
+use lock_tests::{DEADLINE, Disk, Fleet, eventually, stays};
 use std::sync::Mutex;
 include!("outbox.rs");
 
@@ -44,7 +44,8 @@ async fn no_message_is_lost_in_a_failure_a_rollout_or_an_outage() {
         start_relay(locks, db.clone());
         assert!(!locks.ready().await);
     }
-    assert_eq!(published(), [1, 1, 2, 2, 3]);
+    let waits = || published() == [1, 1, 2, 2, 3];
+    stays(Duration::from_secs(1), "messages wait in the outage", waits).await;
     fleet.servers()[0].restart(Disk::Lose).await;
     until(&postgres, "SELECT count(*) FROM outbox", "0").await;
     assert_eq!(published(), [1, 1, 2, 2, 3, 3, 4]);
