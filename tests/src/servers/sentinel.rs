@@ -247,7 +247,8 @@ impl SentinelDeployment {
     pub async fn fail_over(&self, group: &Group) {
         let (sentinel, others) = self.sentinels.split_first().expect("a Sentinel");
         let old = primary(sentinel, group).expect("the Sentinel answers");
-        // The others are not asked. If the promotion is not announced within four periods, they turn the new primary into a replica again.
+        // The other Sentinels do not know of this failover. After four of their periods, they would turn the new primary into a
+        // replica again. So their period is long until they know it.
         for other in others {
             set_period(other, FAILOVER);
         }
