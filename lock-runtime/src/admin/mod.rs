@@ -28,12 +28,33 @@ pub(crate) use listing::list;
 
 const STOPPED: &str = "the lock manager has stopped";
 
-/// See [`LockManager::inspect`](crate::LockManager::inspect).
+/// The holder of a lock, and what the nodes store next to it.
+///
+/// Each job calls this at its start. So it leaves out the permits, which take a thousand commands to read.
 pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
     let (work, inspected) = (Arc::clone(quorum), key.clone());
     let answers = answers(quorum, async move { work.inspect(&inspected).await }).await;
-    let mut lock = Inspection::new(key, quorum.majority(), answers);
+    Ok(Inspection::new(key, quorum.majority(), answers))
+}
+
+/// See [`LockManager::inspect`](crate::LockManager::inspect). An operator also sees the permits, and a request for a run.
+pub(crate) async fn inspect_all(
+    quorum: &Arc<Quorum>,
+    key: LockKey,
+) -> Result<Inspection, LockError> {
+    check_key(quorum, &key)?;
+    let (work, job) = (Arc::clone(quorum), key.clone());
+    let request = async move { work.reruns(&job).await.ok()?.remove(&job) };
+    let request = quorum.runtime.run_to_end(request);
+    let (lock, request) = join(inspect_with_permits(quorum, key), request).await;
+    let mut lock = lock?;
+    lock.run_requested = request.flatten().map(|request| request.age);
+    Ok(lock)
+}
+
+async fn inspect_with_permits(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
+    let mut lock = inspect(quorum, key).await?;
     let (work, mut whole) = (Arc::clone(quorum), lock.clone());
     let work = async move {
         permits::add(&work, &mut whole, &mut vec![None; work.nodes().len()]).await;
@@ -44,20 +65,6 @@ pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspec
         lock.permits_error = Some(STOPPED.into());
         lock
     }))
-}
-
-/// The same for an operator, who also sees a request for a run.
-pub(crate) async fn inspect_all(
-    quorum: &Arc<Quorum>,
-    key: LockKey,
-) -> Result<Inspection, LockError> {
-    check_key(quorum, &key)?;
-    let (work, job) = (Arc::clone(quorum), key.clone());
-    let request = async move { work.reruns(&job).await.ok()?.remove(&job) };
-    let (lock, request) = join(inspect(quorum, key), quorum.runtime.run_to_end(request)).await;
-    let mut lock = lock?;
-    lock.run_requested = request.flatten().map(|request| request.age);
-    Ok(lock)
 }
 
 /// See [`LockManager::force_release_permit`](crate::LockManager::force_release_permit).

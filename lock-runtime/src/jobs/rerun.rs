@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::current;
@@ -25,7 +26,8 @@ impl LockManager {
     /// - [`NoQuorum`](LockError::NoQuorum) if too few nodes answered.
     /// - [`Overloaded`](LockError::Overloaded) if 256 jobs have a request.
     pub async fn request_run(&self, key: impl Into<LockKey>) -> Result<(), LockError> {
-        let (lock, quorum) = (self.inspect(key).await?, &self.inner.quorum);
+        let quorum = &self.inner.quorum;
+        let lock = admin::inspect(quorum, key.into()).await?;
         let (key, now) = (lock.key, quorum.wall_clock.now());
         match lock.last_run {
             Some(run) if run.due().is_none() => {

@@ -216,6 +216,8 @@ impl LockManager {
     /// A step takes at most four `node_timeout`s or one second, whichever is longer. A node that fails is not asked
     /// again. Dropping the future is safe.
     ///
+    /// To find the permits, it sends about a thousand commands to each node. So do not call it for each request of a client.
+    ///
     /// # Errors
     ///
     /// [`InvalidKey`](crate::LockError::InvalidKey) if the key cannot be a lock. If a node does not answer, the result

@@ -183,21 +183,26 @@ async fn a_shutdown_ends_it_after_the_running_call() {
 }
 
 #[tokio::test]
-async fn it_only_asks_for_requests_while_no_job_is_due() {
+async fn it_reads_the_last_run_and_then_only_asks_for_requests_while_no_job_is_due() {
     logs::capture();
     let fleet = Fleet::start(1);
     let server = &fleet.servers()[0];
     let locks = fleet
         .builder()
+        .node_timeout(10 * SECOND)
         .wall_clock(|| time("01 12:00"))
         .build()
         .expect("valid");
     lock_tests::ready(&locks).await;
+    server.reset_command_stats();
     spawn(nightly(&locks));
     eventually(DEADLINE, "it has started", || {
         !logged("job scheduled").is_empty()
     })
     .await;
+    // The lock, the four keys next to it, and the requests for runs.
+    let sent = server.command_stats();
+    assert!(matches!(sent.get("pttl"), Some(1..=6)), "{sent:?}");
     server.reset_command_stats();
     stays(SECOND / 2, "no key of the job is read or written", || {
         let sent = server.command_stats();

@@ -189,9 +189,10 @@ mod heavy {
         let fleet = Fleet::start(1);
         let locks = fleet
             .builder()
-            .node_timeout(5 * SECOND)
+            .node_timeout(10 * SECOND)
             .wall_clock(|| time("01 09:00"));
         let (locks, server) = (locks.build().unwrap(), &fleet.servers()[0]);
+        lock_tests::ready(&locks).await;
         for job in 0..1000 {
             let job = locks.lock(format!("job:{job}")).ttl(TTL).cron("0 3 * * *");
             spawn(locks.repeat(move || job.clone().run(|_| work())));
@@ -200,6 +201,8 @@ mod heavy {
             logged("job scheduled").len() == 1000
         })
         .await;
+        let at_start = server.command_stats();
+        assert!(at_start.values().sum::<u64>() < 11 * 1000, "{at_start:?}");
         server.reset_command_stats();
         let began = std::time::Instant::now();
         let commands = || {
