@@ -37,11 +37,8 @@ macro_rules! test_each_phase {
             // This does not compile if a phase has no test.
             const _: () = assert!($crate::quorum::fault_matrix::fault::Phase::ALL.len() == 5);
 
-            test_each_phase!($name: acquiring Acquiring, holding Holding);
-
-            mod stress {
-                test_each_phase!($name: connecting Connecting, waiting Waiting, releasing Releasing);
-            }
+            test_each_phase!($name:
+                connecting Connecting, acquiring Acquiring, waiting Waiting, holding Holding, releasing Releasing);
         }
     };
     ($name:ident: $($test:ident $phase:ident),+) => {
