@@ -36,6 +36,26 @@ async fn a_nested_transaction_that_does_not_begin_leaves_none_open() {
 }
 
 #[distributed_lock(key = "k", ttl = "30s", manager = LockManager::in_memory(), database = db, transaction = _tx)]
+async fn only_claim(db: &DatabaseConnection) -> anyhow::Result<()> {
+    Ok(())
+}
+
+/// The role may not end the connections of the user, but `SeaORM` has no other way to close one.
+#[tokio::test]
+async fn a_read_only_connection_is_closed_although_it_has_another_role() {
+    let postgres = Postgres::start();
+    postgres.query(lock_runtime::transaction::CREATE_TABLE);
+    postgres.query("CREATE ROLE shop; GRANT ALL ON lock_claims_v1 TO shop");
+    postgres.query("CREATE USER service IN ROLE shop; ALTER USER service SET role = shop");
+    postgres.query("ALTER USER service SET default_transaction_read_only = on");
+    let db = SeaOrm::pool(&postgres.url().replace("tests@", "service@"), 1).await;
+    let error = only_claim(&db).await.unwrap_err();
+    assert!(error.to_string().contains("primary"), "{error}");
+    postgres.query("ALTER USER service RESET default_transaction_read_only");
+    only_claim(&db).await.unwrap();
+}
+
+#[distributed_lock(key = "k", ttl = "30s", manager = LockManager::in_memory(), database = db, transaction = _tx)]
 async fn nothing(db: &<Deadpool as Driver>::Pool) -> anyhow::Result<()> {
     Ok(())
 }
