@@ -5,6 +5,16 @@ mod once;
 mod relay;
 
 use super::*;
+use lock_tests::Fleet;
+use lock_tests::processes::{Peer, example};
+
+/// Starts `service.rs`.
+fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
+    let mut command = example("recipes_service");
+    command.env("LOCK_NODES", fleet.lock_nodes());
+    command.env("DATABASE_URL", postgres.url()).args(arguments);
+    Peer::start(command)
+}
 
 #[test]
 fn the_pages_print_these_recipes() {

@@ -1,5 +1,6 @@
 //! The payment, the webhook and the transfer each commit once, whatever interrupts them.
 
+use super::replica;
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Fleet, eventually_async};
@@ -80,16 +81,21 @@ async fn ended(calls: [Call; 3]) -> Vec<anyhow::Error> {
     ended.filter_map(|call| call.unwrap().err()).collect()
 }
 
-/// Each body waits at its last statement, until the returned transaction ends. The transfer has debited its sender.
+/// Each body will wait at its last statement, until the returned transaction ends. The transfer has then debited its sender.
+async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
+    let mut gate = db.begin().await.unwrap();
+    let close =
+        "LOCK bookings, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
+    sqlx::raw_sql(close).execute(&mut *gate).await.unwrap();
+    gate
+}
+
 async fn halfway(
     locks: &LockManager,
     postgres: &Postgres,
     db: &PgPool,
 ) -> ([Call; 3], sqlx::PgTransaction<'static>) {
-    let mut gate = db.begin().await.unwrap();
-    let close =
-        "LOCK bookings, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
-    sqlx::raw_sql(close).execute(&mut *gate).await.unwrap();
+    let gate = close_gate(db).await;
     let calls = call_each(locks, db);
     until(postgres, WAITING, "3").await;
     (calls, gate)
@@ -133,6 +139,23 @@ async fn a_crash_of_the_database_commits_nothing_and_a_retry_commits_once() {
 }
 
 #[tokio::test]
+async fn a_killed_process_commits_nothing_and_a_retry_commits_once() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+    let gate = close_gate(&db).await;
+    let mut killed = replica(&fleet, &postgres, &[]);
+    until(&postgres, WAITING, "3").await;
+    killed.kill();
+    gate.rollback().await.unwrap();
+    let open = "SELECT count(*) FROM pg_stat_activity WHERE backend_xid IS NOT NULL";
+    until(&postgres, open, "0").await;
+    assert_eq!(postgres.query(BOOKS), NOTHING);
+    retry(&fleet.patient_manager().await, &postgres, &db).await;
+    // The program makes the same calls as this test, so it gets their results.
+    assert!(replica(&fleet, &postgres, &[]).finish().await.0.success());
+    assert_eq!(postgres.query(BOOKS), EACH_ONCE);
+}
+
+#[tokio::test]
 async fn calls_that_are_stopped_halfway_commit_nothing_and_a_retry_commits_once() {
     let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
     let old = fleet.patient_manager().await;
@@ -164,4 +187,59 @@ async fn two_replicas_commit_once_while_redis_is_down() {
     let errors = ended(calls).await;
     assert!(errors.is_empty(), "{errors:?}");
     retry(&other, &postgres, &db).await;
+}
+
+/// The enclosing lock is still valid, although it cannot be renewed.
+mod inside_another_feature_while_redis_goes_down {
+    use super::*;
+    use futures_util::future::BoxFuture;
+    use lock_runtime::distributed_lock;
+
+    type Work = BoxFuture<'static, anyhow::Result<()>>;
+
+    #[distributed_lock(key = "lock", ttl = "60s")]
+    async fn in_a_lock(work: Work) -> anyhow::Result<()> {
+        work.await
+    }
+
+    #[distributed_lock(key = "finish", ttl = "60s", on_cancel = finish)]
+    async fn in_a_body_that_finishes(work: Work) -> anyhow::Result<()> {
+        work.await
+    }
+
+    #[distributed_lock(key = "job", ttl = "60s", every = "1h")]
+    async fn in_a_job(work: Work) -> anyhow::Result<()> {
+        work.await
+    }
+
+    #[tokio::test]
+    async fn each_call_commits_once() {
+        for feature in ["lock", "finish", "job", "leader"] {
+            let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+            let locks = fleet.patient_manager().await;
+            let work: Work = Box::pin(async move {
+                fleet.servers()[0].kill();
+                for _ in 0..2 {
+                    pay::call(db.clone()).await?;
+                    webhook::call(db.clone()).await?;
+                    transfer::call(db.clone()).await?;
+                }
+                Ok(())
+            });
+            let call = async {
+                match feature {
+                    "lock" => in_a_lock(work).await,
+                    "finish" => in_a_body_that_finishes(work).await,
+                    "job" => in_a_job(work).await,
+                    _ => {
+                        let mut work = Some(work);
+                        let leader = locks.lead("leader").ttl(2 * TTL);
+                        leader.run(|_| work.take().unwrap()).await?
+                    }
+                }
+            };
+            locks.scope(call).await.expect(feature);
+            assert_eq!(postgres.query(BOOKS), EACH_ONCE, "{feature}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! The outbox. Only the empty function at the end of its recipe is replaced.
 
+use super::replica;
 use crate::transactions::{start, until};
 use lock_tests::{DEADLINE, Disk, Fleet, eventually, stays};
 use std::sync::Mutex;
@@ -49,4 +50,26 @@ async fn no_message_is_lost_in_a_failure_a_rollout_or_an_outage() {
     fleet.servers()[0].restart(Disk::Lose).await;
     until(&postgres, "SELECT count(*) FROM outbox", "0").await;
     assert_eq!(published(), [1, 1, 2, 2, 3, 3, 4]);
+}
+
+#[tokio::test]
+async fn after_a_kill_another_replica_repeats_only_the_last_message() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
+    postgres.query(
+        "CREATE TABLE outbox (id bigserial, message text);
+         INSERT INTO outbox (message) VALUES ('works'), ('hangs'), ('works')",
+    );
+    let standby = fleet.patient_manager().await;
+    let mut leader = replica(&fleet, &postgres, &["relay"]);
+    leader.expect("1").await;
+    leader.expect("2").await;
+    postgres.query("UPDATE outbox SET message = 'works'");
+    start_relay(&standby, db);
+    leader.kill();
+    eventually(3 * DEADLINE, "the standby leads", || {
+        !published().is_empty()
+    })
+    .await;
+    until(&postgres, "SELECT count(*) FROM outbox", "0").await;
+    assert_eq!(published(), [2, 3]);
 }
