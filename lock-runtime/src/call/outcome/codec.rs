@@ -134,7 +134,7 @@ fn differ<T: Serialize>(one: &T, other: &T) -> bool {
 /// The return type of a function with `remember`.
 #[diagnostic::on_unimplemented(
     message = "`remember` cannot store the value of a function that returns `{Self}`",
-    label = "a later call gets this value from Redis",
+    label = "a later call gets the stored copy of this value",
     note = "return `Result<T, E>` or `Result<Json<T>, E>`, where `T` has `#[derive(Serialize, Deserialize)]` and borrows nothing",
     note = "if an alias hides `Json`, write the type without that alias",
     note = "for another response, put the attribute on a function that returns `T`, and build the response in its caller"
