@@ -189,30 +189,30 @@ async fn cancelled_calls_leave_no_keys_while_their_slot_moves() {
     let cluster = Cluster::start().await;
     let slot = cluster.slot("{slot}");
     let is_stopped = Arc::new(AtomicBool::new(false));
+    let cancelled = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for locks in managers(&cluster).await {
         for _ in 0..8 {
             let (locks, is_stopped) = (locks.clone(), Arc::clone(&is_stopped));
+            let cancelled = Arc::clone(&cancelled);
             tasks.spawn(async move {
                 let mut random = fastrand::Rng::new();
-                let mut count = 0_u64;
                 while !is_stopped.load(Ordering::Relaxed) {
-                    count += u64::from(cancel_a_call(&locks, &mut random).await);
+                    let was_cancelled = cancel_a_call(&locks, &mut random).await;
+                    cancelled.fetch_add(was_cancelled.into(), Ordering::Relaxed);
                     yield_now().await;
                 }
-                count
             });
         }
     }
-    for _ in 0..20 {
+    let count = || cancelled.load(Ordering::Relaxed);
+    // On a busy machine, fewer calls begin during each move.
+    for _ in (0..200).take_while(|moves| *moves < 20 || count() <= 1000) {
         move_slot(&cluster, slot).await;
     }
     is_stopped.store(true, Ordering::Relaxed);
-    let mut count = 0;
-    while let Some(task) = tasks.join_next().await {
-        count += task.expect("no panic");
-    }
-    assert!(count > 1000, "only {count} calls were cancelled");
+    tasks.join_all().await;
+    assert!(count() > 1000, "only {} calls were cancelled", count());
     cluster.assert_no_keys("{slot}?").await;
     cluster.assert_no_waiters().await;
 }
