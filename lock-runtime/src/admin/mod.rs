@@ -30,7 +30,7 @@ const STOPPED: &str = "the lock manager has stopped";
 
 /// The holder of a lock, and what the nodes store next to it.
 ///
-/// Each job calls this at its start. So it leaves out the permits, which take a thousand commands to read.
+/// `repeat` may call this for all its cron jobs at once. So it leaves out the permits, which take a thousand commands to read.
 pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
     let (work, inspected) = (Arc::clone(quorum), key.clone());

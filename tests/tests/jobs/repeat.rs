@@ -202,7 +202,7 @@ async fn it_reads_the_last_run_and_then_only_asks_for_requests_while_no_job_is_d
     .await;
     // The lock, the four keys next to it, and the requests for runs.
     let sent = server.command_stats();
-    assert!(matches!(sent.get("pttl"), Some(1..=6)), "{sent:?}");
+    assert!(matches!(sent.get("pttl"), Some(5..=6)), "{sent:?}");
     server.reset_command_stats();
     stays(SECOND / 2, "no key of the job is read or written", || {
         let sent = server.command_stats();

@@ -189,7 +189,7 @@ async fn two_replicas_commit_once_while_redis_is_down() {
     retry(&other, &postgres, &db).await;
 }
 
-/// The enclosing lock is still valid, although it cannot be renewed.
+/// The enclosing lock stays valid, because its `ttl` is long.
 mod inside_another_feature_while_redis_goes_down {
     use super::*;
     use futures_util::future::BoxFuture;

@@ -65,6 +65,8 @@ async fn after_a_kill_another_replica_repeats_only_the_last_message() {
     leader.expect("2").await;
     postgres.query("UPDATE outbox SET message = 'works'");
     start_relay(&standby, db);
+    let waits = || published().is_empty();
+    stays(Duration::from_secs(1), "the standby waits", waits).await;
     leader.kill();
     eventually(3 * DEADLINE, "the standby leads", || {
         !published().is_empty()
