@@ -4,11 +4,16 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
+
 use super::reruns::KnownReruns;
 use crate::acquire::Acquirer;
 use crate::key::LockKey;
 use crate::quorum::Quorum;
 use crate::telemetry::Meters;
+
+/// How many jobs read their last run at a time. Renewals use the same connections, and would wait behind more.
+const MOST_READS: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct ManagerInner {
@@ -17,6 +22,8 @@ pub(crate) struct ManagerInner {
     pub(crate) max_ttl: Duration,
     pub(crate) meters: Meters,
     pub(crate) reruns: Arc<KnownReruns>,
+    /// Calls do not share these places, because a read waits for a silent node.
+    pub(crate) reads_of_jobs: Semaphore,
     /// The job that has last used each key, to find two jobs with one key.
     pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
     /// The function with `remember` that has last used a key or a template (`true`), by its hash.
@@ -32,6 +39,7 @@ impl ManagerInner {
             max_ttl,
             meters: Meters::new(),
             reruns: Arc::default(),
+            reads_of_jobs: Semaphore::new(MOST_READS),
             jobs: Mutex::default(),
             remembering: Mutex::default(),
         }

@@ -211,3 +211,30 @@ async fn it_reads_the_last_run_and_then_only_asks_for_requests_while_no_job_is_d
     })
     .await;
 }
+
+/// Renewals use the same connection, so they must not wait behind the reads of all jobs.
+#[tokio::test]
+async fn only_256_jobs_read_their_last_run_at_a_time() {
+    logs::capture();
+    let fleet = Fleet::start(1).behind_proxies();
+    let server = &fleet.servers()[0];
+    let locks = fleet.builder().node_timeout(10 * SECOND);
+    let locks = locks.wall_clock(|| time("01 12:00")).build().unwrap();
+    lock_tests::ready(&locks).await;
+    server.reset_command_stats();
+    let reads = || server.command_stats().get("get").copied().unwrap_or(0);
+    let start_jobs = async {
+        for job in 0..300 {
+            let job = locks.lock(format!("job:{job}")).ttl(TTL).cron("0 3 * * *");
+            spawn(locks.repeat(move || job.clone().run(|_| work())));
+        }
+        eventually(DEADLINE, "the first jobs read", || reads() >= 256).await;
+        stays(SECOND / 2, "the other jobs wait", || reads() == 256).await;
+    };
+    let fault = lock_tests::NodeFault::AnswersHeld;
+    fleet.with_fault(fault, 0..1, start_jobs).await;
+    eventually(DEADLINE, "all jobs have read", || {
+        logged("job scheduled").len() == 300 && reads() >= 5 * 300
+    })
+    .await;
+}

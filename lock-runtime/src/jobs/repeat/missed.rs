@@ -1,9 +1,12 @@
 //! Logs the due times for which no replica has succeeded.
 
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::{Either, select};
+
 use crate::admin;
-use crate::admin::LockStatus;
+use crate::admin::{Inspection, LockStatus};
 use crate::error::{LastRun, LockError};
 use crate::jobs::call::note_success;
 use crate::jobs::reports::JobReport;
@@ -21,7 +24,7 @@ pub(super) struct Missed {
     start: Option<SystemTime>,
 }
 
-/// Too few nodes have answered.
+/// Too few nodes have answered, or they were not asked.
 pub(super) struct Unknown;
 
 impl Missed {
@@ -57,9 +60,7 @@ impl Missed {
             Err(NotAcquired::Done(_)) => self.settled = Some(window.due),
             // This process has just started, or has not seen a success in the window.
             Err(_) if is_closed && self.settled < Some(window.due) => {
-                let found = admin::inspect(quorum, report.options.first_key())
-                    .await
-                    .map_err(|_| Unknown)?;
+                let found = inspect(report, window.next).await.ok_or(Unknown)?;
                 if let Some(last) = &found.last_run {
                     note_success(&report.manager, &report.options, last);
                 }
@@ -86,6 +87,59 @@ impl Missed {
         }
         if let Some(from) = missed.next() {
             tracing::warn!(name, %from, until = %Utc(until), "job missed further due times");
+        }
+    }
+}
+
+/// Reads the last run and the holder. It stops waiting for its turn at the next due time, and when a shutdown begins.
+async fn inspect(report: &JobReport, next_due: SystemTime) -> Option<Inspection> {
+    let (manager, mut place) = (&report.manager, None);
+    let wait = async {
+        let free = pin!(manager.reads_of_jobs.acquire());
+        let due = pin!(manager.quorum.wall_clock.sleep_until(next_due));
+        if let Either::Left((free, _)) = select(free, due).await {
+            place = free.ok();
+        }
+    };
+    manager.acquirer.pause(wait).await.ok()?;
+    let _place = place?;
+    let key = report.options.first_key();
+    admin::inspect(&manager.quorum, key).await.ok()
+}
+
+#[cfg(test)]
+#[cfg(feature = "cron")]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use tokio::sync::mpsc;
+    use tokio::time::{Instant, sleep, timeout};
+
+    use crate::manager::LockManager;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_job_that_waits_to_read_its_last_run_is_on_time_and_ends_at_a_shutdown() {
+        let locks = LockManager::in_memory_at(UNIX_EPOCH + 24 * 20_000 * HOUR);
+        let places = &locks.inner.reads_of_jobs;
+        places.forget_permits(usize::MAX);
+        let (began, (ran, mut runs)) = (Instant::now(), mpsc::unbounded_channel());
+        let start = |key, cron| {
+            let (job, ran) = (locks.lock(key).ttl(HOUR / 100).cron(cron), ran.clone());
+            tokio::spawn(locks.repeat(move || {
+                let ran = ran.clone();
+                job.clone().run(async move |_| ran.send(began.elapsed()))
+            }))
+        };
+        let repeats = [start("early", "0 3 * * *"), start("late", "0 12 * * *")];
+        let first = timeout(4 * HOUR, runs.recv()).await.expect("a run");
+        assert_eq!(first.map(|time| time.as_secs()), Some(3 * 3600));
+        sleep(HOUR).await;
+        locks.shutdown(HOUR).await;
+        for repeat in repeats {
+            let ended = timeout(Duration::from_secs(1), repeat).await;
+            assert!(matches!(ended, Ok(Ok(Ok(())))), "{ended:?}");
         }
     }
 }

@@ -74,7 +74,8 @@ impl LockManager {
     /// `repeat` reads the wall clock about every ten seconds, so it follows a clock that is set.
     ///
     /// It logs each due time that was missed. For this, it reads the last run when it starts, and after a `catch_up` in which it saw no
-    /// success. While no job is due, it only asks the nodes whether an operator has [requested a run](Self::request_run).
+    /// success. At most 256 jobs of a manager read at a time. While no job is due, it only asks the nodes whether an operator has
+    /// [requested a run](Self::request_run).
     pub fn repeat<F, Fut>(&self, call: F) -> Repeat
     where
         F: FnMut() -> Fut + Send + 'static,
