@@ -2,11 +2,13 @@
 
 mod proto;
 
+use std::error::Error;
+
 use proto::{PayRequest, payments_client::PaymentsClient};
 use tonic::{Code, Request};
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<_> = std::env::args().collect();
     let [_, address, customer, key, cents] = &arguments[..] else {
         return Err("usage: tonic_client ADDRESS CUSTOMER KEY CENTS".into());
@@ -21,6 +23,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .insert("authorization", customer.parse()?);
     match client.pay(request).await {
         Ok(reply) => println!("200 {{\"charge\":{}}}", reply.get_ref().charge),
+        // tonic makes a status with a source if the connection fails. It has the codes of an answer, but the service has sent none.
+        Err(status) if status.source().is_some() => return Err(status.into()),
         Err(status) => {
             let code = match status.code() {
                 Code::InvalidArgument => 400,

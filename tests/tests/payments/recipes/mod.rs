@@ -1,5 +1,7 @@
 //! The three recipes and the services of `docs/payments.md`, as it prints or links them.
 
+mod tonic_client;
+
 use super::SECOND;
 use super::provider::{LIMIT, id};
 use super::service::{Backend, Service};
