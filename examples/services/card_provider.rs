@@ -26,7 +26,6 @@ impl Provider {
             bail!("not a request: {line:?}");
         };
         let number = match action {
-            "number" => self.next_number(),
             "charge" => self.charge(id, cents),
             "charge_with_key" => self.charge_once(id, cents),
             _ => bail!("unknown action: {action}"),
@@ -34,13 +33,9 @@ impl Provider {
         Ok(write!(stream, r#"{{"charge":{number}}}"#)?)
     }
 
-    fn next_number(&mut self) -> u64 {
-        self.last_number += 1;
-        self.last_number
-    }
-
     fn charge(&mut self, id: &str, cents: &str) -> u64 {
-        let number = self.next_number();
+        self.last_number += 1;
+        let number = self.last_number;
         println!("charge {number}: {cents} cents for {id}");
         number
     }

@@ -5,3 +5,5 @@ CREATE TABLE bookings (
     cents bigint NOT NULL,
     outcome text NOT NULL
 );
+
+CREATE SEQUENCE debit_numbers;

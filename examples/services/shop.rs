@@ -64,9 +64,11 @@ impl Shop {
         Ok(sqlx::query_scalar(sum).bind(customer).fetch_one(tx).await?)
     }
 
+    /// Call no other service here, because a rollback cannot undo that call.
     pub(crate) async fn debit(&self, tx: &mut PgConnection, payment: &Payment) -> Result<Outcome> {
-        // This call charges nothing. It only lets the tests pause an open transaction. In your code, call no service here.
-        let outcome = self.call("number", &payment.id, payment).await?;
+        let next = sqlx::query_scalar("SELECT nextval('debit_numbers')");
+        let number: i64 = next.fetch_one(&mut *tx).await?;
+        let outcome = Outcome::Charge(number.try_into()?);
         sqlx::query("INSERT INTO bookings VALUES ($1, $2, $3, $4)")
             .bind(&payment.id)
             .bind(payment.customer)

@@ -1,13 +1,11 @@
 //! The card provider of `examples/services/shop.rs`. It only detects the repeats of a charge with a key.
 
-use lock_tests::DEADLINE;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 /// The limit of each card, and the first balance of each customer.
 pub(super) const LIMIT: u32 = 10_000;
@@ -39,7 +37,7 @@ impl Ledger {
         if action == "charge_with_key" {
             number = *self.keys.entry(id.to_owned()).or_insert(number);
         }
-        if action != "number" && number == self.last_number {
+        if number == self.last_number {
             charges.push(number);
         }
         if self.loses_answers {
@@ -86,11 +84,9 @@ impl Provider {
         self.ledger.send_modify(|ledger| ledger.keys.clear());
     }
 
-    pub(super) async fn until_held(&self, payments: usize) {
-        let mut ledger = self.ledger.subscribe();
-        let held = ledger.wait_for(|ledger| ledger.held.len() >= payments);
-        let held = timeout(4 * DEADLINE, held).await;
-        held.expect("the process calls the provider").unwrap();
+    /// The number of payments that wait for their answer.
+    pub(super) fn held(&self) -> usize {
+        self.ledger.borrow().held.len()
     }
 
     pub(super) async fn until_called(&self, payment: &str) {

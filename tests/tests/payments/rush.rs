@@ -94,13 +94,12 @@ impl Rush {
 pub(super) async fn rollout(framework: &'static str) {
     const PAYMENTS: usize = 48;
     let rush = Rush::start(1, &[1, 2, 3]).await;
-    let provider = &rush.backend.provider;
     let services = [(); 2].map(|()| rush.backend.service(framework));
     let mut processes = join_all(services.iter().map(Service::start)).await;
     let old = processes[0].pid();
     let clients = stream::iter(0..PAYMENTS).for_each_concurrent(AT_ONCE, async |payment| {
         if payment == PAYMENTS / 4 {
-            provider.hold(Some(old));
+            rush.backend.hold(&services[0], old);
         }
         let name = &rush.name(payment);
         // Some payments only go to the old process. The others also wait in the new one.
@@ -111,10 +110,10 @@ pub(super) async fn rollout(framework: &'static str) {
         }
     });
     tokio::join!(clients, async {
-        provider.until_held(AT_ONCE / 2).await;
+        rush.backend.until_held(AT_ONCE / 2).await;
         processes[0].terminate();
         services[0].until_closed().await;
-        provider.hold(None);
+        rush.backend.release();
         assert!(processes[0].finish().await.0.success());
     });
     let answers = rush.retry(0..PAYMENTS, &services[1]).await;

@@ -28,6 +28,7 @@ impl Backend {
     pub(super) async fn start(nodes: usize) -> Self {
         let postgres = Postgres::start();
         postgres.query(include_str!("../../../examples/services/schema.sql"));
+        postgres.query(include_str!("hold.sql"));
         Self {
             fleet: Fleet::of((0..nodes).map(|_| RedisServer::options().also_permitted("+scan"))),
             provider: Provider::start().await,
@@ -43,16 +44,41 @@ impl Backend {
         } else {
             2000
         };
+        let port = ReservedPort::new();
+        let name = port.address().port();
+        let database = format!("{}&application_name={name}", self.postgres.url());
         Service {
             framework,
-            port: ReservedPort::new(),
+            port,
             variables: vec![
                 ("PROVIDER", self.provider.address.clone()),
-                ("DATABASE_URL", self.postgres.url()),
+                ("DATABASE_URL", database),
                 ("LOCK_NODES", self.fleet.lock_nodes()),
                 ("LOCK_NODE_TIMEOUT_MS", node_timeout_ms.to_string()),
             ],
         }
+    }
+
+    /// Stops the payments of this process halfway: a card after its charge, and a balance before its commit.
+    pub(super) fn hold(&self, service: &Service, pid: u32) {
+        self.provider.hold(Some(pid));
+        let name = service.port.address().port();
+        self.postgres
+            .query(&format!("INSERT INTO held VALUES ('{name}')"));
+    }
+
+    pub(super) fn release(&self) {
+        self.provider.hold(None);
+        self.postgres.query("DELETE FROM held");
+    }
+
+    pub(super) async fn until_held(&self, payments: usize) {
+        let asleep = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        eventually_async(4 * DEADLINE, "the payments are halfway", || async {
+            let debits = sqlx::query(asleep).fetch_all(&self.db).await.unwrap();
+            debits.len() + self.provider.held() >= payments
+        })
+        .await;
     }
 
     pub(super) async fn booking(&self, payment: &str) -> Option<String> {
@@ -68,11 +94,10 @@ impl Backend {
         };
         let booking = self.booking(payment).await;
         assert_eq!(booking.as_ref(), Some(&receipt), "{payment}");
-        if !payment.contains("1:") {
-            let charges = self.provider.charges(payment).into_iter();
-            let receipts: Vec<_> = charges.map(|n| format!(r#"{{"charge":{n}}}"#)).collect();
-            assert_eq!(receipts, [receipt], "{payment}");
-        }
+        let charges = self.provider.charges(payment).into_iter();
+        let charges: Vec<_> = charges.map(|n| format!(r#"{{"charge":{n}}}"#)).collect();
+        let expected = Vec::from_iter((!payment.contains("1:")).then_some(receipt));
+        assert_eq!(charges, expected, "{payment}");
     }
 
     /// Runs `lockctl` as the runbook does, and returns its status and its output.
@@ -169,14 +194,6 @@ impl Service {
             assert_eq!(response.header("retry-after"), Some("1"));
         }
         Some((response.status, response.body))
-    }
-
-    /// Hangs up as soon as the provider is called.
-    pub(super) async fn hang_up(&self, payment: &str, provider: &Provider) -> Option<Answer> {
-        tokio::select! {
-            answer = self.pay(payment, 500) => answer,
-            () = provider.until_called(payment) => None,
-        }
     }
 
     /// Repeats a payment while its answer asks for that.

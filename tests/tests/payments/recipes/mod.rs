@@ -49,12 +49,13 @@ async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
     let backend = Backend::start(1).await;
     let service = backend.service("axum");
     let mut process = service.start().await;
-    backend.provider.hold(Some(process.pid()));
+    backend.hold(&service, process.pid());
     let payments = ["1:a", "2:a", "3:a", "2:late", "3:late"];
     let clients = join_all(payments.map(|payment| service.pay(payment, 500)));
     let (answers, ()) = tokio::join!(clients, async {
-        backend.provider.until_held(payments.len()).await;
+        backend.until_held(payments.len()).await;
         process.kill();
+        backend.release();
     });
     assert!(answers.iter().all(Option::is_none), "{answers:?}");
     let _process = service.start().await;
@@ -77,12 +78,12 @@ async fn a_restart_of_the_only_redis_during_the_charge_charges_once() {
     let backend = Backend::start(1).await;
     let [first, second] = [(); 2].map(|()| backend.service("axum"));
     let (process, _second_process) = tokio::join!(first.start(), second.start());
-    backend.provider.hold(Some(process.pid()));
+    backend.hold(&first, process.pid());
     let (answer, ()) = tokio::join!(first.pay("3:a", 500), async {
-        backend.provider.until_held(1).await;
+        backend.until_held(1).await;
         backend.fleet.servers()[0].restart(Disk::Lose).await;
         assert_charged_but_not_booked(&backend, &second, "3:a").await;
-        backend.provider.hold(None);
+        backend.release();
     });
     backend.assert_paid_once("3:a", answer).await;
     let answer = second.retry("3:a").await;
@@ -115,6 +116,9 @@ async fn a_provider_that_refuses_connections_leaves_no_doubt() {
         assert_eq!(refused.status(payment, 500).await, Some(500));
     }
     assert_eq!(backend.in_doubt().await, [""; 0]);
+    // A payment from the balance does not need the provider.
+    let answer = refused.retry("1:a").await;
+    backend.assert_paid_once("1:a", answer).await;
     for payment in ["2:a", "3:a"] {
         backend
             .assert_paid_once(payment, healthy.retry(payment).await)
@@ -212,7 +216,7 @@ async fn a_failed_booking_or_a_lost_answer_charges_once() {
 
     let payments = ["1:b", "2:b", "3:b"];
     backend.provider.lose_answers(true);
-    for payment in payments {
+    for payment in &payments[1..] {
         assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
     }
     backend.provider.lose_answers(false);
@@ -243,20 +247,17 @@ async fn a_charge_is_booked_even_if_two_of_three_nodes_freeze_for_ten_seconds() 
     let backend = Backend::start(3).await;
     let (service, frozen) = (backend.service("axum"), &backend.fleet.servers()[1..]);
     let process = service.start().await;
-    backend.provider.hold(Some(process.pid()));
+    backend.hold(&service, process.pid());
     let clients = join_all(EACH.map(|payment| service.pay(payment, 500)));
     let (answers, ()) = tokio::join!(clients, async {
-        backend.provider.until_held(EACH.len()).await;
+        backend.until_held(EACH.len()).await;
         frozen.iter().for_each(RedisServer::pause);
         // The locks end after eight seconds.
         tokio::time::sleep(10 * SECOND).await;
-        backend.provider.hold(None);
+        backend.release();
         frozen.iter().for_each(RedisServer::resume);
     });
-    // The transaction has paused for longer than its TTL.
-    assert_eq!(answers[0].as_ref().unwrap().0, 500);
-    assert_eq!(backend.booking("1:a").await, None);
-    for (payment, first) in EACH.into_iter().zip(answers).skip(1) {
+    for (payment, first) in EACH.into_iter().zip(answers) {
         backend.assert_paid_once(payment, first).await;
     }
     for payment in EACH {
@@ -271,23 +272,23 @@ async fn a_charge_is_booked_even_if_two_of_three_nodes_freeze_for_ten_seconds() 
 
 async fn hang_up_and_rollout(framework: &'static str) {
     let backend = Backend::start(1).await;
-    let provider = &backend.provider;
     let [old, new] = [(); 2].map(|()| backend.service(framework));
     let _new_process = new.start().await;
     // An open connection keeps a server running, so the two cases cannot share a process.
     for (payments, hangs_up) in [(EACH, true), (["1:b", "2:b", "3:b"], false)] {
         let mut process = old.start().await;
-        provider.hold(Some(process.pid()));
+        backend.hold(&old, process.pid());
         let clients = join_all(payments.map(async |payment| {
-            if hangs_up {
-                assert_eq!(old.hang_up(payment, provider).await, None);
-            } else {
-                let answer = old.pay(payment, 500).await;
-                backend.assert_paid_once(payment, answer).await;
+            tokio::select! {
+                answer = old.pay(payment, 500) => {
+                    assert!(!hangs_up, "{payment}: {answer:?}");
+                    backend.assert_paid_once(payment, answer).await;
+                }
+                () = backend.until_held(payments.len()), if hangs_up => {}
             }
         }));
         let rollout = async {
-            provider.until_held(payments.len()).await;
+            backend.until_held(payments.len()).await;
             process.terminate();
             old.until_closed().await;
             if hangs_up {
@@ -296,7 +297,7 @@ async fn hang_up_and_rollout(framework: &'static str) {
                 let statuses = tokio::join!(retries, new.status("1:same-balance", LIMIT));
                 assert_eq!(statuses, (vec![Some(429); 3], Some(429)));
             }
-            provider.hold(None);
+            backend.release();
             assert!(process.finish().await.0.success());
         };
         tokio::join!(clients, rollout);
@@ -361,19 +362,20 @@ mod with_provider {
         service.variables.push(("PROVIDER", address));
         let _process = service.start().await;
         assert!(provider.line().await.starts_with("charge 1: 1 cents"));
-        for (number, payment) in (2..).zip(EACH) {
+        // The database numbers the first payment, and the provider the others.
+        for (number, payment) in (1..).zip(EACH) {
             let paid = Some((200, format!(r#"{{"charge":{number}}}"#)));
             assert_eq!(service.retry(payment).await, paid);
             assert_eq!(service.retry(payment).await, paid);
         }
-        for (number, payment) in [(3, "2:a"), (4, "3:a")] {
+        for (number, payment) in [(2, "2:a"), (3, "3:a")] {
             let charge = format!("charge {number}: 500 cents for {}", id(payment));
             provider.expect(&charge).await;
         }
         // Without its result and its booking, the service sends the same key again.
         backend.postgres.query("TRUNCATE bookings, lock_claims_v1");
         let repeat = service.retry("2:a").await;
-        assert_eq!(repeat, Some((200, r#"{"charge":3}"#.to_owned())));
+        assert_eq!(repeat, Some((200, r#"{"charge":2}"#.to_owned())));
     }
 }
 
