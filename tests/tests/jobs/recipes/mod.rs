@@ -1,5 +1,7 @@
 //! The recipes for jobs, as `docs/cron.md` prints them. Only the empty function at their end is replaced.
 
+mod billing;
+
 #[test]
 fn the_page_prints_these_recipes() {
     let page = include_str!("../../../../docs/cron.md");
@@ -161,96 +163,5 @@ mod leader {
         TAKES.set(DAY);
         until("01 00:02").await;
         assert_eq!(begun().last().expect("a term"), "01 00:01");
-    }
-}
-
-mod tenants {
-    use lock_tests::processes::{Peer, example};
-    use lock_tests::{DEADLINE, Fleet, Postgres, eventually_async};
-    include!("tenants.rs");
-
-    /// 03:00 on 1 January 2025.
-    const DUE: &str = "1735700400";
-
-    const BILLED: &str = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM invoices";
-
-    fn five_tenants() -> Postgres {
-        let postgres = Postgres::start();
-        postgres.query("CREATE TABLE tenants AS SELECT generate_series(1, 5) AS id");
-        postgres.query("CREATE TABLE invoices (tenant int)");
-        postgres
-    }
-
-    tokio::task_local!(static IS_BROKEN: bool);
-
-    /// Time is skipped while this exists. With the clock paused, each wait for the database would time out.
-    struct FastForward;
-
-    impl Drop for FastForward {
-        fn drop(&mut self) {
-            tokio::time::resume();
-        }
-    }
-
-    async fn write_invoice(
-        tx: &mut sqlx::PgConnection,
-        tenant: i32,
-        _: SystemTime,
-    ) -> anyhow::Result<()> {
-        let insert = sqlx::query("INSERT INTO invoices VALUES ($1)");
-        insert.bind(tenant).execute(tx).await?;
-        match tenant {
-            2 if IS_BROKEN.get() => {
-                tokio::time::pause();
-                let _until_stopped = FastForward;
-                tokio::time::sleep(crate::jobs::pods::HOUR).await;
-                Ok(())
-            }
-            4 if IS_BROKEN.get() => anyhow::bail!("no address"),
-            _ => Ok(()),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
-        let postgres = five_tenants();
-        let db = PgPool::connect(&postgres.url()).await.unwrap();
-        lock_runtime::transaction::create_table(&db).await.unwrap();
-        let locks = lock_runtime::LockManager::in_memory_at(crate::jobs::pods::time("01 03:00"));
-        let run = |is_broken| IS_BROKEN.scope(is_broken, locks.scope(bill_all(db.clone())));
-        let error = run(true).await.unwrap_err();
-        assert!(error.to_string().contains("max_hold"), "{error}");
-        assert_eq!(postgres.query(BILLED), "1 3 5");
-        run(false).await.unwrap();
-        assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
-    }
-
-    #[tokio::test]
-    async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
-        let (fleet, postgres) = (Fleet::start(1), five_tenants());
-        let locks = fleet.patient_manager().await;
-        let replica = |hangs_at| {
-            let mut command = example("tenants_service");
-            command.env("LOCK_NODES", fleet.lock_nodes());
-            command.env("DATABASE_URL", postgres.url());
-            command.env("NOW", DUE).env("HANGS_AT", hangs_at);
-            Peer::start(command)
-        };
-        let mut first = replica("3");
-        first.expect("hanging").await;
-        first.kill();
-        // Either lock can expire first. If it is the outer one, the next replica finds the tenant busy.
-        let _: i64 = fleet.servers()[0].command(&["PEXPIRE", "cron:billing", "1"]);
-        let _second = replica("none");
-        eventually_async(DEADLINE * 3, "the night has succeeded", || async {
-            locks
-                .inspect("cron:billing")
-                .await
-                .unwrap()
-                .last_run
-                .is_some()
-        })
-        .await;
-        assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
     }
 }

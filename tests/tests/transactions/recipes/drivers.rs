@@ -72,3 +72,24 @@ async fn a_deadlock_in_the_body_and_a_failure_at_the_commit_are_both_repeated() 
     }
     assert_eq!(rows(&postgres), "2");
 }
+
+/// The transfer has no `remember`, so a repeat would commit it again.
+#[tokio::test]
+async fn a_commit_that_a_crash_has_left_unknown_is_not_repeated() {
+    let (mut postgres, db) = start().await;
+    postgres.synchronous_standby().stop();
+    let mut call = std::pin::pin!(alone().scope(code::transfer_until_it_commits(&db, 1)));
+    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    tokio::select! {
+        ended = &mut call => panic!("it has not waited: {ended:?}"),
+        () = until(&postgres, waits, "1") => {}
+    }
+    postgres.query("ALTER SYSTEM SET synchronous_standby_names = ''");
+    postgres.crash();
+    let error = call.await.unwrap_err().downcast();
+    assert!(
+        matches!(error, Ok(LockError::CommitUnknown { .. })),
+        "{error:?}"
+    );
+    assert_eq!(rows(&postgres), "1");
+}

@@ -1,53 +1,11 @@
 //! The payment, the webhook and the transfer each commit once, whatever interrupts them.
 
+use super::calls::{pay, transfer, webhook};
 use super::replica;
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Fleet, eventually_async};
 use tokio::task::JoinHandle;
-
-mod pay {
-    include!("pay.rs");
-
-    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        pay(db, 7, "a".to_owned(), 5).await.map(drop)
-    }
-}
-
-mod webhook {
-    include!("webhook.rs");
-
-    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        on_invoice_paid(db, "a".to_owned(), 1, 5).await
-    }
-}
-
-mod transfer {
-    use super::*;
-    include!("transfer.rs");
-
-    pub(super) async fn call(db: PgPool) -> anyhow::Result<()> {
-        assert!(transfer(db, "a".to_owned(), 1, 2, 5).await?);
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn refusals_and_opposite_directions_keep_the_sum() {
-        let (postgres, db) = shop().await;
-        let send = |id: &str, from, to, cents| {
-            alone().scope(transfer(db.clone(), id.to_owned(), from, to, cents))
-        };
-        assert!(!send("too much", 1, 2, 101).await.unwrap());
-        send("unknown receiver", 1, 3, 5).await.unwrap_err();
-        assert!(send("to itself", 1, 1, 5).await.unwrap());
-        let other = send("to itself", 1, 2, 5).await.unwrap_err().downcast();
-        assert!(matches!(other, Ok(LockError::Conflict { .. })), "{other:?}");
-        let (there, back) = tokio::join!(send("a", 1, 2, 30), send("a", 2, 1, 10));
-        assert!(there.unwrap() && back.unwrap());
-        let balances = postgres.query("SELECT cents FROM accounts ORDER BY id");
-        assert_eq!(balances, "80\n120");
-    }
-}
 
 const BOOKS: &str = "SELECT (SELECT count(*) FROM bookings), (SELECT paid FROM invoices), min(cents), max(cents) FROM accounts";
 const NOTHING: &str = "0|0|100|100";
@@ -110,6 +68,21 @@ async fn retry(locks: &LockManager, postgres: &Postgres, db: &PgPool) {
     })
     .await;
     assert_eq!(postgres.query(BOOKS), EACH_ONCE);
+}
+
+#[tokio::test]
+async fn refused_transfers_and_opposite_directions_keep_the_sum() {
+    let (postgres, db) = shop().await;
+    let send = |id, from, to, cents| alone().scope(transfer::send(db.clone(), id, from, to, cents));
+    assert!(!send("too much", 1, 2, 101).await.unwrap());
+    send("unknown receiver", 1, 3, 5).await.unwrap_err();
+    assert!(send("to itself", 1, 1, 5).await.unwrap());
+    let other = send("to itself", 1, 2, 5).await.unwrap_err().downcast();
+    assert!(matches!(other, Ok(LockError::Conflict { .. })), "{other:?}");
+    let (there, back) = tokio::join!(send("a", 1, 2, 30), send("a", 2, 1, 10));
+    assert!(there.unwrap() && back.unwrap());
+    let balances = postgres.query("SELECT cents FROM accounts ORDER BY id");
+    assert_eq!(balances, "80\n120");
 }
 
 #[tokio::test]

@@ -1,24 +1,9 @@
-//! A replica that tests can kill. It makes the calls of `once.rs`, or with the argument `relay`, it relays the outbox.
+//! A replica that tests can kill. It makes the calls of `calls.rs`, or with the argument `relay`, it relays the outbox.
 
+mod calls;
+
+use calls::{pay, transfer, webhook};
 use std::env::{args, var};
-
-include!("pay.rs");
-
-mod webhook {
-    include!("webhook.rs");
-
-    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        on_invoice_paid(db, "a".to_owned(), 1, 5).await
-    }
-}
-
-mod transfer {
-    include!("transfer.rs");
-
-    pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<bool> {
-        transfer(db, "a".to_owned(), 1, 2, 5).await
-    }
-}
 
 include!("outbox.rs");
 
@@ -42,7 +27,7 @@ async fn main() -> anyhow::Result<()> {
         return std::future::pending().await;
     }
     tokio::try_join!(
-        pay(db.clone(), 7, "a".to_owned(), 5),
+        pay::call(db.clone()),
         webhook::call(db.clone()),
         transfer::call(db),
     )?;

@@ -1,0 +1,180 @@
+//! The recipe for tenants gives each one invoice, whatever interrupts the night.
+
+use lock_runtime::LockManager;
+use lock_tests::processes::{Peer, example};
+use lock_tests::{DEADLINE, Disk, Fleet, Postgres, eventually, eventually_async};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+include!("tenants.rs");
+
+/// 03:00 on 1 January 2025.
+const DUE: u64 = 1_735_700_400;
+
+const BILLED: &str = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM invoices";
+
+fn five_tenants() -> Postgres {
+    let postgres = Postgres::start();
+    postgres.query("CREATE TABLE tenants AS SELECT generate_series(1, 5) AS id");
+    postgres.query("ALTER TABLE tenants ADD PRIMARY KEY (id); CREATE TABLE invoices (tenant int REFERENCES tenants)");
+    postgres.query(lock_runtime::transaction::CREATE_TABLE);
+    postgres
+}
+
+tokio::task_local!(static IS_BROKEN: bool);
+
+/// Time is skipped while this exists. With the clock paused, each wait for the database would time out.
+struct FastForward;
+
+impl Drop for FastForward {
+    fn drop(&mut self) {
+        tokio::time::resume();
+    }
+}
+
+async fn write_invoice(
+    tx: &mut sqlx::PgConnection,
+    tenant: i32,
+    _: SystemTime,
+) -> anyhow::Result<()> {
+    let insert = sqlx::query("INSERT INTO invoices VALUES ($1)");
+    insert.bind(tenant).execute(tx).await?;
+    let is_broken = IS_BROKEN.try_get().unwrap_or(false);
+    match tenant {
+        2 if is_broken => {
+            tokio::time::pause();
+            let _until_stopped = FastForward;
+            tokio::time::sleep(crate::jobs::pods::HOUR).await;
+            Ok(())
+        }
+        4 if is_broken => anyhow::bail!("no address"),
+        _ => Ok(()),
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
+    let postgres = five_tenants();
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    let locks = LockManager::in_memory_at(crate::jobs::pods::time("01 03:00"));
+    let run = |is_broken| IS_BROKEN.scope(is_broken, locks.scope(bill_all(db.clone())));
+    let error = run(true).await.unwrap_err();
+    assert!(error.to_string().contains("max_hold"), "{error}");
+    assert_eq!(postgres.query(BILLED), "1 3 5");
+    run(false).await.unwrap();
+    assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
+}
+
+#[tokio::test]
+async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
+    let (fleet, postgres) = (Fleet::start(1), five_tenants());
+    let replica = |hangs_at| {
+        let mut command = example("tenants_service");
+        command.env("LOCK_NODES", fleet.lock_nodes());
+        command.env("DATABASE_URL", postgres.url());
+        command
+            .env("NOW", DUE.to_string())
+            .env("HANGS_AT", hangs_at);
+        Peer::start(command)
+    };
+    let mut first = replica("3");
+    first.expect("hanging").await;
+    first.kill();
+    // Either lock can expire first. If it is the outer one, the next replica finds the tenant busy.
+    let _: i64 = fleet.servers()[0].command(&["PEXPIRE", "cron:billing", "1"]);
+    let _second = replica("none");
+    assert_billed_once(&fleet, &postgres).await;
+}
+
+/// A replica whose clock starts at the due time.
+async fn at_night(fleet: &Fleet) -> LockManager {
+    let (due, began) = (UNIX_EPOCH + Duration::from_secs(DUE), Instant::now());
+    let builder = lock_tests::patient_builder().node(fleet.lock_nodes());
+    let locks = builder
+        .wall_clock(move || due + began.elapsed())
+        .build()
+        .unwrap();
+    lock_tests::ready(&locks).await;
+    locks
+}
+
+fn start_job(locks: &LockManager, db: PgPool) {
+    tokio::spawn(locks.repeat(move || bill_all(db.clone())));
+}
+
+/// The third invoice will wait until the returned transaction ends.
+async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
+    let mut gate = db.begin().await.unwrap();
+    let close = sqlx::query("SELECT FROM tenants WHERE id = 3 FOR UPDATE");
+    close.execute(&mut *gate).await.unwrap();
+    gate
+}
+
+async fn until_at_the_gate(postgres: &Postgres, replicas: &str) {
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'INSERT INTO invoices%'";
+    eventually(3 * DEADLINE, "the third invoice waits", || {
+        postgres.query(waiting) == replicas
+    })
+    .await;
+    assert_eq!(postgres.query(BILLED), "1 2");
+}
+
+#[tokio::test]
+async fn each_tenant_gets_one_invoice_after_a_rollout_at_the_third() {
+    let (fleet, postgres) = (Fleet::start(1), five_tenants());
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    let (old, new) = (at_night(&fleet).await, at_night(&fleet).await);
+    let gate = close_gate(&db).await;
+    start_job(&old, db.clone());
+    until_at_the_gate(&postgres, "1").await;
+    start_job(&new, db);
+    assert!(old.shutdown(Duration::ZERO).await.stopped > 0);
+    gate.rollback().await.unwrap();
+    assert_billed_once(&fleet, &postgres).await;
+}
+
+/// Redis comes back without the records of the first two tenants.
+#[tokio::test]
+async fn each_tenant_gets_one_invoice_after_an_outage_at_the_third() {
+    let (fleet, postgres) = (Fleet::start(1), five_tenants());
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    let (locks, gate) = (at_night(&fleet).await, close_gate(&db).await);
+    let attempt = tokio::spawn(locks.scope(bill_all(db.clone())));
+    until_at_the_gate(&postgres, "1").await;
+    fleet.servers()[0].kill();
+    attempt.await.unwrap().unwrap_err();
+    gate.rollback().await.unwrap();
+    fleet.servers()[0].restart(Disk::Lose).await;
+    start_job(&at_night(&fleet).await, db);
+    assert_billed_once(&fleet, &postgres).await;
+}
+
+#[tokio::test]
+async fn each_tenant_gets_one_invoice_if_two_replicas_share_no_lock() {
+    let postgres = five_tenants();
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    let attempt = || {
+        let locks = LockManager::in_memory_at(UNIX_EPOCH + Duration::from_secs(DUE));
+        tokio::spawn(locks.scope(bill_all(db.clone())))
+    };
+    let gate = close_gate(&db).await;
+    let first = attempt();
+    until_at_the_gate(&postgres, "1").await;
+    let second = attempt();
+    until_at_the_gate(&postgres, "2").await;
+    gate.rollback().await.unwrap();
+    first.await.unwrap().unwrap_err();
+    // The first replica claims `cron:billing` again for its next tenant, so the second one may fail too.
+    if second.await.unwrap().is_err() {
+        attempt().await.unwrap().unwrap();
+    }
+    assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
+}
+
+async fn assert_billed_once(fleet: &Fleet, postgres: &Postgres) {
+    let locks = fleet.patient_manager().await;
+    eventually_async(DEADLINE * 3, "the night has succeeded", || async {
+        let job = locks.inspect("cron:billing").await.unwrap();
+        job.last_run.is_some()
+    })
+    .await;
+    assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
+}

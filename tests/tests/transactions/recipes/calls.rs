@@ -1,0 +1,36 @@
+//! One call of the payment, the webhook and the transfer. Tests and `service.rs` must make the same calls.
+
+pub(super) mod pay {
+    include!("pay.rs");
+
+    pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
+        pay(db, 7, "a".to_owned(), 5).await.map(drop)
+    }
+}
+
+pub(super) mod webhook {
+    include!("webhook.rs");
+
+    pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
+        on_invoice_paid(db, "a".to_owned(), 1, 5).await
+    }
+}
+
+pub(super) mod transfer {
+    include!("transfer.rs");
+
+    pub(crate) async fn send(
+        db: sqlx::PgPool,
+        id: &str,
+        from: i64,
+        to: i64,
+        cents: u32,
+    ) -> anyhow::Result<bool> {
+        transfer(db, id.to_owned(), from, to, cents).await
+    }
+
+    pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
+        assert!(send(db, "a", 1, 2, 5).await?);
+        Ok(())
+    }
+}
