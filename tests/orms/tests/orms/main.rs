@@ -1,6 +1,7 @@
 //! The drivers of `SeaORM` and diesel-async pass the tests of all drivers.
 
 mod leftovers;
+mod once;
 mod recipes;
 mod sqlx_test;
 
@@ -99,29 +100,6 @@ diesel_driver!(Bb8, bb8, |url, connections| {
 driver_tests!(sea_orm_2, SeaOrm);
 driver_tests!(diesel_with_deadpool, Deadpool);
 driver_tests!(diesel_with_bb8, Bb8);
-
-#[tokio::test]
-async fn the_queries_of_each_orm_take_the_transaction() {
-    let postgres = Postgres::start();
-    postgres.query("CREATE TABLE bookings (id bigint PRIMARY KEY)");
-    postgres.query(lock_runtime::transaction::CREATE_TABLE);
-    let (sea, diesel) = (
-        SeaOrm::pool(&postgres.url(), 1).await,
-        Deadpool::pool(&postgres.url(), 1).await,
-    );
-    let locks = lock_runtime::LockManager::in_memory();
-    for _ in 0..2 {
-        locks
-            .scope(recipes::with_sea_orm(sea.clone(), 1))
-            .await
-            .unwrap();
-        locks
-            .scope(recipes::with_diesel(diesel.clone(), 2))
-            .await
-            .unwrap();
-    }
-    assert_eq!(postgres.query("SELECT sum(id) FROM bookings"), "3");
-}
 
 /// `#[sqlx::test]` reads its server from a variable, so it gets a process of its own.
 #[test]
