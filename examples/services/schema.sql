@@ -6,4 +6,5 @@ CREATE TABLE bookings (
     outcome text NOT NULL
 );
 
-CREATE SEQUENCE debit_numbers;
+-- These begin high, so that you can tell them from the numbers of the card provider.
+CREATE SEQUENCE debit_numbers START 1000001;

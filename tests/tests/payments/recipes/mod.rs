@@ -1,12 +1,14 @@
 //! The three recipes and the services of `docs/payments.md`, as it prints or links them.
 
+mod each_framework;
 mod tonic_client;
+mod with_provider;
 
 use super::SECOND;
-use super::provider::{LIMIT, id};
+use super::provider::id;
 use super::service::{Backend, Service};
 use futures_util::future::join_all;
-use lock_tests::{DEADLINE, Disk, RedisServer, eventually_async};
+use lock_tests::{DEADLINE, Disk, RedisServer, eventually, eventually_async};
 
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
@@ -214,13 +216,14 @@ async fn a_failed_booking_or_a_lost_answer_charges_once() {
     assert_eq!(service.status("2:a", 900).await, Some(422));
     assert_retries(&backend, &service, EACH).await;
 
-    let payments = ["1:b", "2:b", "3:b"];
     backend.provider.lose_answers(true);
-    for payment in &payments[1..] {
+    for payment in ["2:b", "3:b"] {
         assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
     }
     backend.provider.lose_answers(false);
-    assert_retries(&backend, &service, payments).await;
+    let answer = service.retry("2:b").await;
+    backend.assert_paid_once("2:b", answer).await;
+    assert_charged_but_not_booked(&backend, &service, "3:b").await;
 }
 
 #[tokio::test]
@@ -270,113 +273,29 @@ async fn a_charge_is_booked_even_if_two_of_three_nodes_freeze_for_ten_seconds() 
     .await;
 }
 
-async fn hang_up_and_rollout(framework: &'static str) {
+#[tokio::test]
+async fn a_process_that_freezes_for_longer_than_the_ttl_books_nothing_until_a_retry() {
     let backend = Backend::start(1).await;
-    let [old, new] = [(); 2].map(|()| backend.service(framework));
-    let _new_process = new.start().await;
-    // An open connection keeps a server running, so the two cases cannot share a process.
-    for (payments, hangs_up) in [(EACH, true), (["1:b", "2:b", "3:b"], false)] {
-        let mut process = old.start().await;
-        backend.hold(&old, process.pid());
-        let clients = join_all(payments.map(async |payment| {
-            tokio::select! {
-                answer = old.pay(payment, 500) => {
-                    assert!(!hangs_up, "{payment}: {answer:?}");
-                    backend.assert_paid_once(payment, answer).await;
-                }
-                () = backend.until_held(payments.len()), if hangs_up => {}
-            }
-        }));
-        let rollout = async {
-            backend.until_held(payments.len()).await;
-            process.terminate();
-            old.until_closed().await;
-            if hangs_up {
-                // Each payment keeps its lock for all the time that its retry waits.
-                let retries = join_all(payments.map(|payment| new.status(payment, 500)));
-                let statuses = tokio::join!(retries, new.status("1:same-balance", LIMIT));
-                assert_eq!(statuses, (vec![Some(429); 3], Some(429)));
-            }
-            backend.release();
-            assert!(process.finish().await.0.success());
-        };
-        tokio::join!(clients, rollout);
-        for payment in payments {
-            assert!(backend.booking(payment).await.is_some(), "{payment}");
-            let answer = new.retry(payment).await;
-            backend.assert_paid_once(payment, answer).await;
-        }
-    }
-    assert_eq!(new.status("1:same-balance", LIMIT).await, Some(402));
-}
-
-async fn keys_and_refusals(framework: &'static str) {
-    let backend = Backend::start(1).await;
-    let service = backend.service(framework);
-    let _process = service.start().await;
-    let longest = "k".repeat(255);
-    for customer in 1..=3 {
-        // The provider has this charge under an id of 32 characters.
-        let payment = &format!("{customer}:{longest}");
-        let first = service.retry(payment).await;
-        let quoted = service.retry(&format!("{customer}:\"{longest}\"")).await;
-        assert_eq!(quoted, first);
-        backend.assert_paid_once(payment, first).await;
-        assert_eq!(service.status(payment, 900).await, Some(422));
-        for _ in 0..2 {
-            let declined = service.status(&format!("{customer}:b"), LIMIT + 1).await;
-            assert_eq!(declined, Some(402));
-        }
-    }
-    backend.fleet.servers()[0].kill();
-    let too_long = format!("2:{longest}k");
-    let invalid = ["2:", "2:\"\"", &too_long].map(|payment| (payment, 400));
-    backend
-        .assert_paid_once("1:a", service.pay("1:a", 500).await)
+    let service = backend.service("axum");
+    let mut process = service.start().await;
+    backend.hold(&service, process.pid());
+    let (status, ()) = tokio::join!(service.status("1:a", 500), async {
+        backend.until_held(1).await;
+        process.pause();
+        backend.release();
+        eventually(2 * DEADLINE, "the database ends the transaction", || {
+            backend
+                .postgres
+                .log()
+                .contains("idle-in-transaction timeout")
+        })
         .await;
-    let outage = ["2:a", "3:a"].map(|payment| (payment, 503));
-    let refusals = invalid.into_iter().chain(outage).chain([("x:a", 401)]);
-    join_all(refusals.map(async |(payment, status)| {
-        assert_eq!(service.status(payment, 500).await, Some(status));
-        assert!(backend.provider.charges(payment).is_empty());
-        assert_eq!(backend.booking(payment).await, None);
-    }))
-    .await;
-}
-
-/// `examples/README.md` starts the services with this stand-in.
-mod with_provider {
-    use super::*;
-    use lock_tests::processes::{Peer, example};
-
-    #[tokio::test]
-    async fn the_stand_in_charges_each_card_once() {
-        let port = lock_tests::port::ReservedPort::new();
-        let address = port.address().to_string();
-        let mut command = example("card_provider");
-        command.env("PROVIDER", &address);
-        let mut provider = Peer::start(command);
-        provider.expect(&format!("listening on {address}")).await;
-        let backend = Backend::start(1).await;
-        let mut service = backend.service("actix");
-        service.variables.push(("PROVIDER", address));
-        let _process = service.start().await;
-        assert!(provider.line().await.starts_with("charge 1: 1 cents"));
-        // The database numbers the first payment, and the provider the others.
-        for (number, payment) in (1..).zip(EACH) {
-            let paid = Some((200, format!(r#"{{"charge":{number}}}"#)));
-            assert_eq!(service.retry(payment).await, paid);
-            assert_eq!(service.retry(payment).await, paid);
-        }
-        for (number, payment) in [(2, "2:a"), (3, "3:a")] {
-            let charge = format!("charge {number}: 500 cents for {}", id(payment));
-            provider.expect(&charge).await;
-        }
-        // Without its result and its booking, the service sends the same key again.
-        backend.postgres.query("TRUNCATE bookings, lock_claims_v1");
-        let repeat = service.retry("2:a").await;
-        assert_eq!(repeat, Some((200, r#"{"charge":2}"#.to_owned())));
-    }
+        process.resume();
+    });
+    assert!(matches!(status, Some(500 | 503)), "{status:?}");
+    assert_eq!(backend.booking("1:a").await, None);
+    let answer = service.retry("1:a").await;
+    backend.assert_paid_once("1:a", answer).await;
 }
 
 macro_rules! tests_of {
@@ -384,7 +303,7 @@ macro_rules! tests_of {
         mod $framework {
             #[tokio::test]
             async fn a_payment_survives_a_hang_up_and_a_rollout() {
-                super::hang_up_and_rollout(stringify!($framework)).await;
+                super::each_framework::hang_up_and_rollout(stringify!($framework)).await;
             }
 
             #[tokio::test]
@@ -394,7 +313,7 @@ macro_rules! tests_of {
 
             #[tokio::test]
             async fn keys_are_checked_and_each_refusal_has_its_status() {
-                super::keys_and_refusals(stringify!($framework)).await;
+                super::each_framework::keys_and_refusals(stringify!($framework)).await;
             }
         }
     )+};
