@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::Acquirer;
@@ -20,8 +21,9 @@ const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_mi
 const WATCHED_POLL: Duration = Duration::from_secs(1);
 
 impl Acquirer {
-    /// Waits for the future, which may use timers, or until a shutdown begins.
+    /// Waits for the future, which may use timers, or until a shutdown begins. It always yields, because loops call it.
     pub(crate) async fn pause(&self, until: impl Future<Output = ()>) -> Result<(), LockError> {
+        yield_now().await;
         let shutdown = pin!(self.quorum.lifecycle.refuses(Origin::New));
         let until = pin!(until);
         let paused = self.quorum.runtime.run(pin!(select(shutdown, until))).await;

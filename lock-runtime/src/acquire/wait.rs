@@ -3,7 +3,8 @@
 use std::future::pending;
 use std::pin::pin;
 
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join, select};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use super::Wish;
@@ -58,21 +59,92 @@ pub(super) async fn until_held<A: Asking>(
             Attempted::Again => continue,
         }
         // Boxed, because most calls never pause.
-        Box::pin(pause(wish, &asking, &mut watch)).await;
+        Box::pin(pause(wish, &asking, &mut watch)).await?;
     }
 }
 
-async fn pause(wish: Wish<'_>, asking: &impl Asking, watch: &mut ReleaseWatch) {
+/// Yields even if its time is over already. Otherwise, attempts that fail at once would block the thread of the caller.
+async fn pause(
+    wish: Wish<'_>,
+    asking: &impl Asking,
+    watch: &mut ReleaseWatch,
+) -> Result<(), LockError> {
+    let (lifecycle, origin) = (&wish.acquirer.quorum.lifecycle, wish.options.origin);
     let again = watch.next_attempt();
     let time = pin!(sleep_until(
         wish.deadline().map_or(again, |end| again.min(end))
     ));
-    let refused = pin!(wish.acquirer.quorum.lifecycle.refuses(wish.options.origin));
+    let refused = pin!(lifecycle.refuses(origin));
     let local = pin!(asking.local_change(watch.is_watching()));
     let others = select(time, select(refused, local));
     let was_released = matches!(
-        select(pin!(watch.released()), others).await,
-        Either::Left(_)
+        join(select(pin!(watch.released()), others), yield_now()).await,
+        (Either::Left(_), ())
     );
     watch.others_ask = was_released;
+    if !lifecycle.admits(origin) {
+        return Err(LockError::shutting_down(&wish.options.first_key()));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::LockManager;
+    use crate::local_queue::Until;
+
+    /// Fails at once, and always has a reason for another attempt.
+    struct Failing<F>(F);
+
+    impl<F: Fn()> Asking for Failing<F> {
+        type Held = ();
+
+        async fn queue(&mut self) -> Result<(), NotAcquired> {
+            Ok(())
+        }
+
+        async fn attempt(
+            &mut self,
+            _: &mut ReleaseWatch,
+            _: bool,
+            count: &mut u32,
+        ) -> Result<Attempted<()>, NotAcquired> {
+            *count += 1;
+            assert!(*count < 100, "the loop neither yields nor ends");
+            self.0();
+            let busy = LockError::busy(&"k".into(), Duration::ZERO, Vec::new());
+            Ok(Attempted::Failed(busy))
+        }
+
+        async fn local_change(&self, _: bool) {}
+    }
+
+    async fn wait(during_attempt: impl Fn(&LockManager)) -> Result<(), NotAcquired> {
+        let locks = LockManager::in_memory();
+        let wish = Wish {
+            acquirer: &locks.inner.acquirer,
+            options: &locks.lock("k").options,
+            metrics: &locks.inner.meters.of("test"),
+            until: Until::Forever,
+        };
+        until_held(wish, Failing(|| during_attempt(&locks)), &mut 0).await
+    }
+
+    #[tokio::test]
+    async fn a_shutdown_during_an_attempt_ends_the_loop() {
+        assert!(matches!(
+            wait(|locks| locks.inner.quorum.stop()).await,
+            Err(NotAcquired::Refused(LockError::ShuttingDown { .. }))
+        ));
+    }
+
+    #[tokio::test]
+    async fn the_loop_yields_even_if_its_pauses_end_at_once() {
+        assert!(wait(|_| {}).now_or_never().is_none());
+    }
 }

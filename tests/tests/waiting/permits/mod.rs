@@ -1,6 +1,7 @@
 //! `permits`: at most so many functions run at a time.
 
 mod servers;
+mod stress;
 
 use futures_util::future::{join_all, try_join_all};
 use lock_runtime::{Lease, LockError, LockManager, LockRequest, distributed_lock};
