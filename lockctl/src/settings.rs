@@ -9,6 +9,13 @@ use crate::exit::{Exit, USAGE};
 
 pub(crate) const DATABASE: &str = "LOCK_DATABASE";
 
+/// Whether `LOCK_DATABASE` may have a password. A plain name, such as `locks`, belongs to another program.
+#[cfg(unix)]
+pub(crate) fn database_may_be_secret() -> bool {
+    let value = std::env::var_os(DATABASE).unwrap_or_default();
+    value.to_string_lossy().contains([':', '=', '@'])
+}
+
 #[derive(clap::Args)]
 #[command(next_help_heading = "Settings")]
 pub(crate) struct Settings {

@@ -129,7 +129,10 @@ pub(crate) async fn change(
     change: Change,
     target: Target,
 ) -> Result<(), Exit> {
-    let tools = Tools::new(settings)?;
+    let tools = match change {
+        Change::Release { .. } => Tools::without_database(settings)?,
+        _ => Tools::new(settings)?,
+    };
     // The holder is unknown afterwards.
     let lock = match change {
         Change::Rerun | Change::ClearResult => tools.inspect(&target.key).await?,

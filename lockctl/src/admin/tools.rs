@@ -37,8 +37,13 @@ impl Tools {
     pub(super) fn new(settings: &Settings) -> Result<Self, Exit> {
         Ok(Self {
             pool: settings.database()?.as_deref().map(pool).transpose()?,
-            locks: settings.manager()?,
+            ..Self::without_database(settings)?
         })
+    }
+
+    pub(super) fn without_database(settings: &Settings) -> Result<Self, Exit> {
+        let locks = settings.manager()?;
+        Ok(Self { locks, pool: None })
     }
 
     pub(super) fn has_database(&self) -> bool {
@@ -115,7 +120,12 @@ fn pool(url: &str) -> Result<Pool, Exit> {
     let options = options.acquire_timeout(std::time::Duration::from_secs(5));
     let pool = is_valid.then(|| options.connect_lazy(url).ok()).flatten();
     let form = "write postgres://user:password@host/name or sqlite:path, with percent escapes for special characters";
-    pool.ok_or_else(|| Exit::new(USAGE, format!("the URL of the database is invalid: {form}")))
+    pool.ok_or_else(|| {
+        Exit::new(
+            USAGE,
+            format!("the URL in LOCK_DATABASE or --database is invalid: {form}"),
+        )
+    })
 }
 
 #[cfg(not(feature = "database"))]

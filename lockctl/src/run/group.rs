@@ -43,7 +43,9 @@ pub(super) fn this_program(role: &str) -> io::Result<Command> {
         program = std::env::current_exe().or_else(|error| called.ok_or(error))?;
     }
     let mut command = Command::new(program);
-    command.env_remove(crate::settings::DATABASE);
+    if crate::settings::database_may_be_secret() {
+        command.env_remove(crate::settings::DATABASE);
+    }
     command.arg0("lockctl").arg(role).process_group(0);
     Ok(command)
 }

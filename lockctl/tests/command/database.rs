@@ -176,3 +176,30 @@ fn no_message_and_no_child_process_gets_the_url() {
         );
     }
 }
+
+#[test]
+fn a_variable_of_another_program_only_stops_commands_that_read_the_database() {
+    let site = site();
+    let other = "LOCK_DATABASE=locks";
+    let (_, error) = site.assert(&format!("{other} lockctl release k --yes"), 2);
+    assert!(error.contains("is not held"), "{error}");
+    for command in ["inspect k", "list", "check", "rerun k", "clear-result k"] {
+        let (_, error) = site.assert(&format!("{other} lockctl {command}"), 64);
+        assert!(error.contains("LOCK_DATABASE"), "{command}: {error}");
+    }
+    let (_, error) = site.assert("lockctl --database locks inspect k", 64);
+    assert!(error.contains("--database"), "{error}");
+
+    let print = "$RUN -- sh -c 'echo \"$LOCK_DATABASE\"'";
+    assert_eq!(site.assert(&format!("{other} {print}"), 0).0, "locks\n");
+    for secret in [
+        "postgres://user:hunter2@db/shop",
+        " \"POSTGRESQL://user:hunter2@db/shop\"",
+        "mysql://user:hunter2@db/shop",
+        "host=db password=hunter2",
+        "sqlite:shop.db",
+    ] {
+        let line = format!("LOCK_DATABASE='{secret}' {print}");
+        assert_eq!(site.assert(&line, 0).0, "\n", "{secret}");
+    }
+}
