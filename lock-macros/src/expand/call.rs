@@ -127,7 +127,10 @@ impl Call<'_> {
         } else {
             quote_spanned!(mixed=> __lock_guard.complete(#arguments))
         };
-        let output = self.options.on_replay.as_ref().map_or_else(
+        // A transaction never returns the value of another run. So its `on_replay` can use parameters that the body takes.
+        let on_replay = self.options.on_replay.as_ref();
+        let on_replay = on_replay.filter(|_| self.options.transaction.is_none());
+        let output = on_replay.map_or_else(
             || quote_spanned!(mixed=> #krate::__private::Ran::output(#ran.await)),
             |on_replay| quote_spanned!(mixed=> #krate::__private::Ran::with_replay(#ran.await, #on_replay)),
         );

@@ -22,7 +22,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::join;
+use futures_util::future::{Either, join};
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::runtime::Handle;
 
@@ -98,11 +98,14 @@ impl Guard {
     }
 
     /// Steps 1 and 2. The body is created after them, so that `on_busy` can use the parameters.
+    ///
+    /// The future promises `Send`, so the compiler does not follow its inner types for each caller. That would use up the
+    /// `recursion_limit` of the user's crate.
     pub fn begin<'a, O: Outcome + 'a, R: Replay>(
         &'a mut self,
         outcome: O,
         replay: &'a R,
-    ) -> impl Future<Output = Result<Begun<O::Open, R::Value>, LockError>> + 'a {
+    ) -> impl Future<Output = Result<Begun<O::Open, R::Value>, LockError>> + Send + 'a {
         Box::pin(self.acquire_and_find(outcome, replay))
     }
 
@@ -209,19 +212,29 @@ impl Guard {
             },
             Err(_) => Ended::Stopped,
         };
-        // Neither a hang-up nor the loss of an enclosing lock may interrupt a commit.
-        let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
-        let chosen = if commits && !lease.options.finishes && Handle::try_current().is_ok() {
-            Box::pin(self.in_task(|guard| guard.end(store, ended), |_| None)).await
-        } else {
-            Box::pin(self.end(store, ended)).await
-        }?;
+        let chosen = self.end_safely(store, ended).await?;
         // Our own value is better than an error, because the body has run.
         let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));
         Ok(Ran {
             is_fresh: other.is_none(),
             output: other.map_or(output, Ok)?,
         })
+    }
+
+    /// Neither a hang-up nor the loss of an enclosing lock may interrupt a commit, so that runs in a task. The future promises
+    /// `Send` for the same reason as [`begin`](Self::begin).
+    fn end_safely<S: Store>(
+        self,
+        store: S,
+        ended: Ended,
+    ) -> impl Future<Output = Result<Option<Arc<Content>>, LockError>> + Send {
+        let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
+        if commits && !self.request.options.finishes && Handle::try_current().is_ok() {
+            let work = |guard: Self| guard.end(store, ended);
+            Either::Left(Box::pin(self.in_task(work, |_| None)))
+        } else {
+            Either::Right(Box::pin(self.end(store, ended)))
+        }
     }
 
     /// Steps 4 and 5. Returns the result of another run, if that one is stored.

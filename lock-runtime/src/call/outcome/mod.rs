@@ -34,11 +34,11 @@ use crate::telemetry::CALL_LINES;
 /// The value of a body as JSON, or why a later caller cannot get it.
 pub(super) type Json = Result<Vec<u8>, String>;
 
-pub trait Outcome {
+pub trait Outcome: Send {
     const STORAGE: Storage;
 
     /// The [`Store`], and what the body gets.
-    type Open;
+    type Open: Send;
 
     /// Is the work done? The call has its lock.
     fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send;
@@ -137,7 +137,7 @@ impl NotRun {
 }
 
 /// Reads the result of an earlier call. It is a codec for `remember`, and otherwise `()`.
-pub trait Replay {
+pub trait Replay: Sync {
     type Value;
 
     fn read(&self, options: &LockOptions, content: &Content) -> Result<Self::Value, LockError>;

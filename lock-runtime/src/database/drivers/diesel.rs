@@ -2,7 +2,7 @@
 //!
 //! Its connection knows whether it is in a transaction, so a nested one of the function becomes a savepoint.
 
-use std::ops::DerefMut;
+use std::ops::{Deref, DerefMut};
 
 use diesel::pg::Pg;
 use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
@@ -31,7 +31,26 @@ impl Taken for deadpool::Object<AsyncPgConnection> {
     }
 }
 
-impl Taken for bb8::PooledConnection<'static, AsyncPgConnection> {
+/// A connection of bb8, without a lifetime in its type. In a future, the compiler would not know that this lifetime is `'static`,
+/// so no function with `transaction` could be spawned.
+#[expect(missing_debug_implementations, reason = "it has no name outside")]
+pub struct Bb8Connection(bb8::PooledConnection<'static, AsyncPgConnection>);
+
+impl Deref for Bb8Connection {
+    type Target = AsyncPgConnection;
+
+    fn deref(&self) -> &AsyncPgConnection {
+        &self.0
+    }
+}
+
+impl DerefMut for Bb8Connection {
+    fn deref_mut(&mut self) -> &mut AsyncPgConnection {
+        &mut self.0
+    }
+}
+
+impl Taken for Bb8Connection {
     fn close(mut self) {
         AnsiTransactionManager::transaction_manager_status_mut(&mut *self).set_in_error();
     }
@@ -187,12 +206,12 @@ impl Database for deadpool::Pool<AsyncPgConnection> {
 
 #[diagnostic::do_not_recommend]
 impl Database for bb8::Pool<AsyncPgConnection> {
-    type Session = DieselSession<bb8::PooledConnection<'static, AsyncPgConnection>>;
+    type Session = DieselSession<Bb8Connection>;
 
     async fn connect(&self) -> Result<Self::Session, DatabaseError> {
         self.get_owned()
             .await
-            .map(DieselSession::new)
+            .map(|connection| DieselSession::new(Bb8Connection(connection)))
             .map_err(|error| match error {
                 bb8::RunError::User(error) => not_connected(&error),
                 other @ bb8::RunError::TimedOut => DatabaseError::new(None, other.to_string()),
