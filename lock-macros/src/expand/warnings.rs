@@ -1,7 +1,8 @@
-//! Warns of code that compiles, but cannot do what it says. A macro has no warnings of its own, so it uses a deprecated item.
+//! Warns of code that compiles, but cannot do what it says. A macro has no warnings of its own, so it causes one of the compiler.
 
 use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use quote::quote_spanned;
+use syn::ext::IdentExt;
 
 use crate::args::Options;
 
@@ -16,21 +17,21 @@ pub(super) fn warnings(options: &Options, body: &TokenStream) -> TokenStream {
     // Each attribute above this one has left its guard in the body.
     if count(&all, &["__private", ":", ":", "Guard"]) > count(&all, &[".", "permits", "("]) {
         let note = "the lock of the attribute above would end before the commit, so each call fails: move that attribute below this one, or use `keys`";
-        warnings.extend(warning("lock_inside_transaction", note, name.span()));
+        warnings.extend(deprecation("lock_inside_transaction", note, name.span()));
     }
-    let text = name.to_string();
-    if !text.starts_with('_') && !uses(&all, &text) {
-        let note = format!(
-            "the body never uses `{name}`, and work through the pool is outside of the transaction: give `{name}` to each query"
-        );
-        warnings.extend(warning("unused_transaction", &note, name.span()));
-        // The compiler would advise `_tx`, which hides the mistake.
-        warnings.extend(quote_spanned!(Span::mixed_site()=> let _ = &#name;));
+    let text = name.unraw().to_string();
+    if !text.starts_with('_') && !may_use(&all, &text) {
+        // This lint follows `allow` and `expect` at each level, which a macro cannot see. Its only text is the name of the variable.
+        let text = text.trim_end_matches('_');
+        let note =
+            format!("the_body_never_uses_{text}_so_its_queries_are_outside_of_the_transaction");
+        let note = Ident::new(&note, name.span());
+        warnings.extend(quote_spanned!(Span::mixed_site()=> let #note = &#name;));
     }
     warnings
 }
 
-fn warning(kind: &str, note: &str, position: Span) -> TokenStream {
+fn deprecation(kind: &str, note: &str, position: Span) -> TokenStream {
     let (declared, used) = (
         Ident::new(kind, Span::call_site()),
         Ident::new(kind, position),
@@ -61,14 +62,7 @@ fn count(words: &[String], phrase: &[&str]) -> usize {
     parts.filter(|part| *part == phrase).count()
 }
 
-/// A field with this name is no use of the variable. Nor is `let tx = pool.begin()`, which hides it.
-fn uses(words: &[String], name: &str) -> bool {
-    let uses_in = |words: &[String]| count(words, &[name]) - count(words, &[".", name]);
-    let mut statements = words.split(|word| word == ";");
-    statements
-        .find(|words| uses_in(words) > 0)
-        .is_some_and(|first| {
-            let declared = count(first, &["let", name]) + count(first, &["let", "mut", name]);
-            uses_in(first) > declared || count(first, &["begin", "("]) == 0
-        })
+/// The name may be in a format string, and a macro may generate it. In such cases, the compiler's own warning is exact.
+fn may_use(words: &[String], name: &str) -> bool {
+    words.iter().any(|word| word.contains(name)) || count(words, &["!", "("]) > 0
 }

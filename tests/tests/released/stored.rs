@@ -1,7 +1,7 @@
 //! This version reads what all releases stored. The values were copied from their servers, so never update them.
 //!
 //! Locks, fencing tokens and markers exist since db00b39, records since 8cbbeeb, and results since ae43821.
-//! Marks and the table exist since 154b3dc.
+//! Marks and the table exist since 154b3dc. Marks in the table and requests for runs exist since 312bd0e.
 
 use super::pay;
 use lock_runtime::transaction::create_table;
@@ -33,6 +33,13 @@ const TABLE: [&str; 2] = [
 const RESULT_RECEIPT: &str =
     "1 result b5b9dab59734299072572b4fb49df1accc57928d21ebed8813beff584823cefc \"first\"";
 const RUN_RECEIPT: &str = "1 run 1798159144 691200000 10af0158ef09e27678fd42a57ae11483";
+const MARK_RECEIPT: &str =
+    "1 mark b5b9dab59734299072572b4fb49df1accc57928d21ebed8813beff584823cefc 31536000000 -";
+const RECEIPT_WITHOUT_VALUE: &str = "1 novalue b5b9dab59734299072572b4fb49df1accc57928d21ebed8813beff584823cefc \
+                                     it has 100002 bytes, and max_result_size is 65536";
+const CRON_RECORD: &str = "00000000000000000000000000017672256000000000179836267520387400000001798761600000 \
+                           70956000003 70956000000 0 5e250627c4bb454ab05a377e81d7ec0c";
+const RERUNS: &str = "4245842590 0 6f74686572\n";
 
 const RESULT_KEY: &str = "{pay}:lock-result";
 const RECORD_KEY: &str = "{job}:lock-record";
@@ -253,5 +260,40 @@ async fn a_young_server_votes_only_with_its_own_marker() {
         votes.collect::<Vec<_>>(),
         [true, true, false],
         "{inspection}"
+    );
+}
+
+#[tokio::test]
+async fn a_mark_or_a_result_without_a_value_in_the_table_prevents_a_charge() {
+    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, lease = lease)]
+    async fn charge(db: PgPool, cents: u64) -> Result<(), LockError> {
+        lease.point_of_no_return().await
+    }
+    let locks = LockManager::in_memory();
+    let (_postgres, db) = database_with("pay", MARK_RECEIPT).await;
+    let error = locks.scope(charge(db, 500)).await.unwrap_err();
+    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    let (_postgres, db) = database_with("pay", RECEIPT_WITHOUT_VALUE).await;
+    let error = locks.scope(charge(db, 500)).await.unwrap_err();
+    assert!(error.to_string().contains("100002 bytes"), "{error}");
+}
+
+#[tokio::test]
+async fn a_request_for_a_run_and_the_record_of_a_cron_job_are_read() {
+    let (fleet, locks) = start_with("lock-runtime:reruns-v1", RERUNS, 3_600_000).await;
+    store(&fleet, RECORD_KEY, CRON_RECORD, DAY_MS);
+    assert!(
+        locks
+            .inspect("other")
+            .await
+            .unwrap()
+            .run_requested
+            .is_some()
+    );
+    let last = locks.inspect("job").await.unwrap().last_run.unwrap();
+    let at = |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+    assert_eq!(
+        (last.due(), last.next_due),
+        (at(1_767_225_600), at(1_798_761_600))
     );
 }

@@ -1,6 +1,6 @@
 #![deny(warnings)]
 
-use lock_runtime::transaction::Database;
+use lock_runtime::transaction::{Database, Session};
 use lock_runtime::{LockError, distributed_lock};
 
 #[distributed_lock(key = "account", ttl = "8s")]
@@ -41,6 +41,46 @@ pub async fn begins_its_own(db: &impl Database, pool: Pool) -> Result<u8, LockEr
     let before = pool.tx + pool.permits;
     let tx = pool.begin();
     Ok(tx + before)
+}
+
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+pub async fn has_its_own_in_a_block(db: &impl Database, pool: Pool) -> Result<u8, LockError> {
+    let own = {
+        let tx = pool.begin();
+        tx + 1
+    };
+    let _ = tx;
+    Ok(own)
+}
+
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+pub async fn formats_it<D>(db: &D) -> Result<String, LockError>
+where
+    D: Database<Session: Session<Connection: std::fmt::Debug>>,
+{
+    Ok(format!("{tx:?}"))
+}
+
+#[allow(unused_variables)]
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+pub async fn allowed(db: &impl Database) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+#[expect(unused_variables)]
+pub async fn expected(db: &impl Database) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[expect(unused)]
+pub mod expected_in_a_module {
+    use super::{Database, LockError, distributed_lock};
+
+    #[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+    pub async fn pay(db: &impl Database) -> Result<(), LockError> {
+        Ok(())
+    }
 }
 
 fn main() {}
