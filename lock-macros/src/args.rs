@@ -5,6 +5,7 @@
 mod conflicts;
 mod cron;
 mod reader;
+mod synonyms;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -25,7 +26,7 @@ use self::reader::Reader;
 /// Valid arguments.
 pub(crate) struct Args {
     pub(crate) keys: Keys,
-    pub(crate) ttl: Time,
+    pub(crate) ttl: Option<Time>,
     pub(crate) options: Options,
 }
 

@@ -13,10 +13,10 @@ use crate::settings::{Settings, block_on};
 const EXAMPLES: &str = "\
 Examples:
   # Run a command on one machine at a time.
-  lockctl run --key migrate --ttl 30s --wait 5m -- ./migrate
+  lockctl run --key migrate --wait 5m -- ./migrate
 
   # Run a job once each night, on one of all machines that have this line.
-  lockctl run --key report --ttl 30s --cron '0 3 * * *' --repeat -- ./report
+  lockctl run --key report --cron '0 3 * * *' --repeat -- ./report
 
   # See who holds what.
   lockctl list --prefix shop:

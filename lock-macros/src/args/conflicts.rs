@@ -7,7 +7,7 @@ use syn::{Error, Ident};
 use super::values::{is_false, is_true};
 use super::{Options, Time};
 
-/// Returns an error for each contradiction. `ttl` is missing if it could not be read.
+/// Returns an error for each contradiction. `ttl` is `None` if it was left out or could not be read.
 pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Vec<Error> {
     [
         max_hold_below_ttl(ttl, options),
@@ -35,6 +35,19 @@ pub(super) fn check(ttl: Option<&Time>, options: &Options, seen: &[Ident]) -> Ve
     .into_iter()
     .flatten()
     .collect()
+}
+
+/// With these arguments, `ttl` decides when the lock ends, so it has no default.
+pub(super) fn missing_ttl(options: &Options, seen: &[Ident]) -> Option<Error> {
+    let name = seen.iter().find(|name| {
+        *name == "hold_at_least"
+            || *name == "extend" && options.extend.as_ref().is_some_and(is_false)
+    })?;
+    let value = if name == "extend" { " = false" } else { "" };
+    let problem = format!(
+        "missing `ttl`: with `{name}{value}`, it decides when the lock ends, so set it, as in `ttl = \"30s\"`"
+    );
+    (!has(seen, "ttl")).then(|| Error::new(name.span(), problem))
 }
 
 fn max_hold_below_ttl(ttl: Option<&Time>, options: &Options) -> Option<Error> {

@@ -6,25 +6,8 @@ use syn::ext::IdentExt;
 use syn::parse::ParseStream;
 use syn::{Error, Expr, Ident, Result, Token};
 
-use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts};
+use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, synonyms};
 use crate::key::without_group;
-
-/// What users write if they look for `permits`.
-const MEAN_PERMITS: &[&str] = &[
-    "capacity",
-    "concurrency",
-    "count",
-    "limit",
-    "max",
-    "max_concurrency",
-    "max_concurrent",
-    "max_holders",
-    "parallel",
-    "parallelism",
-    "permit",
-    "semaphore",
-    "slots",
-];
 
 #[derive(Default)]
 pub(super) struct Reader {
@@ -61,15 +44,12 @@ impl Reader {
         }
         let name = input.call(Ident::parse_any)?;
         let Some(argument) = ARGUMENTS.iter().find(|known| name == known.name) else {
-            let problem = if MEAN_PERMITS.iter().any(|word| name == word) {
-                format!(
-                    "unknown argument `{name}`: for at most three calls at a time, write `permits = 3`"
-                )
-            } else {
-                format!(
+            let problem = match synonyms::hint(&name.to_string()) {
+                Some(hint) => format!("unknown argument `{name}`. {hint}"),
+                None => format!(
                     "unknown argument `{name}`; the arguments are {}",
                     argument_list()
-                )
+                ),
             };
             return Err(Error::new(name.span(), problem));
         };
@@ -130,9 +110,8 @@ impl Reader {
                 let problem = "missing `key`: name what to lock, as in `key = \"order:{id}\"`";
                 self.report(Error::new(attribute, problem));
             }
-            if !self.has("ttl") {
-                let problem = "missing `ttl`: set how long the lock lasts if this process dies, as in `ttl = \"30s\"`";
-                self.report(Error::new(attribute, problem));
+            if let Some(error) = conflicts::missing_ttl(&self.draft.options, &self.seen) {
+                self.report(error);
             }
         }
         for error in conflicts::check(self.draft.ttl.as_ref(), &self.draft.options, &self.seen) {
@@ -148,11 +127,10 @@ impl Reader {
             // On most replicas, there is nothing to do.
             options.on_busy = OnBusy::Skip;
         }
-        match (self.errors, keys, ttl) {
-            (None, Some(keys), Some(ttl)) => Ok(Args { keys, ttl, options }),
+        match (self.errors, keys) {
+            (None, Some(keys)) => Ok(Args { keys, ttl, options }),
             (errors, ..) => Err(InvalidArgs {
-                errors: errors
-                    .unwrap_or_else(|| Error::new(attribute, "`key` and `ttl` are required")),
+                errors: errors.unwrap_or_else(|| Error::new(attribute, "`key` is required")),
                 lease: options.lease,
                 transaction: options
                     .transaction

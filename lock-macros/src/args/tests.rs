@@ -40,7 +40,7 @@ fn reads_every_argument_in_any_order() {
     let args = read(&arguments.join(", ")).expect("the arguments are valid");
     let options = args.options;
     assert!(matches!(args.keys, Keys::One(_)));
-    assert!(matches!(args.ttl, Time::Known(ttl, _) if ttl == Duration::from_secs(3)));
+    assert!(matches!(args.ttl, Some(Time::Known(ttl, _)) if ttl == Duration::from_secs(3)));
     assert!(
         matches!(options.wait, Wait::AtMost(Time::Known(wait, _)) if wait == Duration::from_secs(2))
     );
@@ -165,8 +165,25 @@ fn contradictions_are_reported() {
 
 /// Arguments, and a part of each expected message.
 const MISTAKES: &[(&str, &[&str])] = &[
-    ("", &["missing `key`", "missing `ttl`"]),
-    ("key = \"a\"", &["missing `ttl`"]),
+    ("", &["missing `key`"]),
+    ("key = \"a\"", &[]),
+    ("key = \"a\", max_hold = \"2s\", extend = true", &[]),
+    ("key = \"a\", extend = false", &["missing `ttl`"]),
+    ("key = \"a\", hold_at_least = \"2s\"", &["missing `ttl`"]),
+    (
+        "key = \"a\", timeout = \"2s\"",
+        &["Did you mean `wait` or `max_hold`?"],
+    ),
+    ("key = \"a\", lease = \"30s\"", &["use `ttl`"]),
+    ("key = \"a\", retry_count = 3", &["Did you mean `wait`?"]),
+    (
+        "key = \"a\", lockAtMostFor = 3",
+        &["Did you mean `ttl` or `max_hold`?"],
+    ),
+    (
+        "key = \"a\", interval = 3",
+        &["Did you mean `every` or `cron`?"],
+    ),
     ("ttl = \"1s\"", &["missing `key`"]),
     ("keys = [\"a\"], ttl = \"0s\"", &["zero"]),
     ("key = \"a\", ttl = \"2ms\"", &["at least 3ms"]),
@@ -287,7 +304,7 @@ fn each_mistake_has_one_message() {
 
 #[test]
 fn the_message_for_an_unknown_argument_lists_all_arguments() {
-    let message = messages("key = \"a\", ttl = \"1s\", retries = 8").concat();
+    let message = messages("key = \"a\", ttl = \"1s\", colour = 8").concat();
     for Argument { name, .. } in ARGUMENTS {
         assert!(
             message.contains(&format!("`{name}`")),

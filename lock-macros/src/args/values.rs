@@ -266,6 +266,11 @@ pub(super) fn lease(value: Expr) -> Result<Ident> {
     {
         return Err(quotes_error("lease", text.span(), &name));
     }
+    if string(&value).is_some() {
+        let problem =
+            "`lease` must be a name, as in `lease = lease`; for the time of the lock, use `ttl`";
+        return Err(Error::new_spanned(value, problem));
+    }
     // This also rejects keywords, such as `self`.
     syn::parse2(value.to_token_stream()).map_err(|_| {
         Error::new_spanned(

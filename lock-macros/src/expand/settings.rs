@@ -17,7 +17,11 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
         let method = Ident::new(method, span);
         settings.extend(quote_spanned!(span=> .#method(#value)));
     };
-    set("ttl", args.ttl.span(), time(&args.ttl, krate));
+    // The position of settings that have no value of their own.
+    let attribute = args.ttl.as_ref().map_or_else(Span::call_site, Time::span);
+    if let Some(ttl) = &args.ttl {
+        set("ttl", ttl.span(), time(ttl, krate));
+    }
     for (method, value) in [("cron", &options.cron), ("zone", &options.zone)] {
         if let Some(value) = value {
             let borrowed = quote_spanned!(generated_at(value.span())=> &(#value));
@@ -49,12 +53,12 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
             set("stop_on_cancel", remember.span(), TokenStream::new());
         }
     } else if options.finishes() {
-        set("finish_on_cancel", args.ttl.span(), TokenStream::new());
+        set("finish_on_cancel", attribute, TokenStream::new());
     }
     if (options.is_job() || options.remember.is_some())
         && let Some(outline) = args.keys.outline()
     {
-        set("template", args.ttl.span(), outline.to_token_stream());
+        set("template", attribute, outline.to_token_stream());
     }
     match &options.wait {
         Wait::OneAttempt => {}
@@ -93,7 +97,7 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
             quote_spanned!(generated_at(manager.span())=> &#manager),
         );
     }
-    settings.extend(stacking(body, args.ttl.span()));
+    settings.extend(stacking(body, attribute));
     settings
 }
 

@@ -78,13 +78,17 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
 }
 
 /// Checks everything that can be checked without a request to a node.
-fn check(manager: &ManagerInner, options: LockOptions) -> Result<LockOptions, LockError> {
+fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions, LockError> {
     let quorum = &manager.quorum;
     if quorum.runtime.was_forked() {
         return Err(LockError::NotConfigured {
             reason: "this process was forked after its lock manager was built; build the manager after the fork".into(),
         });
     }
+    if manager.all_jobs_are_due {
+        options.make_due();
+    }
+    options.choose_ttl(manager.max_ttl, |it| it.time_to_begin(&quorum.wall_clock));
     let mut options = options.checked(manager.max_ttl)?;
     if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {
         options.origin = Origin::Running;

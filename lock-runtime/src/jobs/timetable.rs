@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::options::{LockOptions, Timetable};
 use crate::quorum::{Schedule, Window};
-use crate::util::wall_clock::{after, span};
+use crate::util::wall_clock::{WallClock, after, span};
 
 /// A job with a long period is not overdue for this time after it became due.
 const TIME_TO_SUCCEED: Duration = Duration::from_secs(3600);
@@ -45,6 +45,21 @@ impl Timetable {
 }
 
 impl LockOptions {
+    /// For how long the next run of a job may begin. `None`: it has no such limit.
+    pub(crate) fn time_to_begin(&self, clock: &WallClock) -> Option<Duration> {
+        self.schedule.and_then(Schedule::period).or_else(|| {
+            let window = self.timetable()?.upcoming(clock.now())?;
+            Some(span(window.due, window.closes))
+        })
+    }
+
+    /// Each due time of `cron` stays open until the next one.
+    pub(crate) fn make_due(&mut self) {
+        if let Some(Ok(timetable)) = self.cron.as_deref_mut() {
+            timetable.catch_up = Duration::MAX;
+        }
+    }
+
     /// When a job is overdue if it does not succeed again. `age` and `due` are those of its last success.
     pub(crate) fn overdue_after(
         &self,

@@ -57,7 +57,7 @@ pub struct Lead {
 }
 
 impl Lead {
-    /// If the leader dies, another replica takes over after this time. Required.
+    /// If the leader dies, another replica takes over after this time. Default: 30 seconds, but at most `max_ttl`.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);
         self

@@ -80,7 +80,7 @@ pub fn installed() -> Result<LockManager, LockError> {
             reason: match error {
                 ConfigError::NoNodes => {
                     "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
-                     `LockManager::in_memory().scope(…)`, and each task that it spawns too"
+                     `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too"
                         .into()
                 }
                 error => format!("the environment variables are invalid: {error}").into(),

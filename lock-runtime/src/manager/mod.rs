@@ -79,20 +79,44 @@ impl LockManager {
     /// It follows tokio's clock, so a test can pause the time. It only works in the tokio runtime that creates it, and
     /// that runtime needs its timer. `#[tokio::main]` and `#[tokio::test]` have one.
     ///
-    /// A function with `cron` skips if it is not due. To test it, use [`in_memory_at`](Self::in_memory_at).
+    /// A function with `cron` skips if it is not due. To test it, use [`in_memory_all_due`](Self::in_memory_all_due).
     #[must_use]
     pub fn in_memory() -> Self {
         Self::in_memory_at(SystemTime::now())
     }
 
-    /// The same as [`in_memory`](Self::in_memory), for a test of `cron`. The time of day is `start` now, and then follows
+    /// Creates a manager [in memory](Self::in_memory) for which each job is due, at any time of the day. Use it in tests.
+    ///
+    /// The first call of a job with `cron` runs it for its last due time. A second call skips, because the job is done.
+    ///
+    /// ```
+    /// # #[cfg(not(feature = "cron"))] fn main() {}
+    /// # #[cfg(feature = "cron")] #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// use lock_runtime::{LockManager, distributed_lock};
+    ///
+    /// #[distributed_lock(key = "cron:invoices", cron = "0 3 * * *")]
+    /// async fn send_invoices() -> Option<u32> {
+    ///     Some(7)
+    /// }
+    ///
+    /// assert_eq!(LockManager::in_memory_all_due().scope(send_invoices()).await, Some(7));
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn in_memory_all_due() -> Self {
+        let mut inner = embedded_at(SystemTime::now());
+        inner.all_jobs_are_due = true;
+        Self {
+            inner: Arc::new(inner),
+        }
+    }
+
+    /// Creates a manager [in memory](Self::in_memory) for a test of a schedule. The time of day is `start` now, and then follows
     /// tokio's clock.
     #[must_use]
     pub fn in_memory_at(start: SystemTime) -> Self {
-        let clock = WallClock::starting_at(start);
-        let nodes = [(); 5].map(|()| Arc::new(MemoryNode::with_clock(clock.clone())));
         Self {
-            inner: Arc::new(embedded(nodes)),
+            inner: Arc::new(embedded_at(start)),
         }
     }
 
@@ -143,7 +167,7 @@ impl LockManager {
         LockManagerBuilder::from_env()?.build()
     }
 
-    /// Starts a request for a lock. Set its TTL, then call [`acquire`](LockRequest::acquire), or
+    /// Starts a request for a lock. Then call [`acquire`](LockRequest::acquire), or
     /// [`run`](LockRequest::run) a closure under the lock.
     pub fn lock(&self, key: impl Into<LockKey>) -> LockRequest {
         LockRequest::new(Some(Arc::clone(&self.inner)), [key.into()].into())
@@ -378,6 +402,11 @@ impl LockManager {
     pub fn stats(&self) -> Stats {
         self.inner.quorum.counters.read()
     }
+}
+
+fn embedded_at(start: SystemTime) -> ManagerInner {
+    let clock = WallClock::starting_at(start);
+    embedded([(); 5].map(|()| Arc::new(MemoryNode::with_clock(clock.clone()))))
 }
 
 /// A manager with the default settings, on nodes in this process.

@@ -108,7 +108,10 @@ impl<R> LockRequest<R> {
         self
     }
 
-    /// If this process dies, the nodes free the lock after this time. Required.
+    /// If this process dies, the nodes free the lock after this time.
+    ///
+    /// The default is 30 seconds. It is at most `max_hold`, `max_ttl`, and half of a job's period and of its `catch_up`. There is
+    /// no default with `extend(false)` or `hold_at_least`.
     ///
     /// If it is longer than `max_ttl` of the manager, `max_ttl` is used, because the lock is renewed. Without renewal,
     /// this is an error.
@@ -134,13 +137,14 @@ impl<R> LockRequest<R> {
     }
 
     /// Keeps the lock for at least this time, even if it is released sooner. At most `max_ttl` of the manager. If the
-    /// process dies, the lock ends after its TTL. For a cron job, use [`every`](LockRequest::every) instead.
+    /// process dies, the lock ends after its TTL. For a job, use `cron` or [`every`](LockRequest::every) instead.
     pub fn hold_at_least(mut self, hold_at_least: Duration) -> Self {
         self.options.hold_at_least = hold_at_least;
         self
     }
 
-    /// Whether the lock is renewed each time a third of the TTL has passed. Default: yes.
+    /// Whether the lock is renewed each time a third of the TTL has passed. Default: yes. To limit the time of a lock, prefer
+    /// [`max_hold`](Self::max_hold).
     pub fn extend(mut self, extend: bool) -> Self {
         self.options.extend = extend;
         self

@@ -20,6 +20,8 @@ pub(crate) struct ManagerInner {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) acquirer: Acquirer,
     pub(crate) max_ttl: Duration,
+    /// For tests: no job skips because its `catch_up` is over.
+    pub(crate) all_jobs_are_due: bool,
     pub(crate) meters: Meters,
     pub(crate) reruns: Arc<KnownReruns>,
     /// Calls do not share these places, because a read waits for a silent node.
@@ -37,6 +39,7 @@ impl ManagerInner {
             acquirer: Acquirer::new(&quorum, max_ttl),
             quorum,
             max_ttl,
+            all_jobs_are_due: false,
             meters: Meters::new(),
             reruns: Arc::default(),
             reads_of_jobs: Semaphore::new(MOST_READS),

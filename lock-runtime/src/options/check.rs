@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::LockOptions;
+use super::{LockOptions, NO_TTL};
 use crate::error::LockError;
 use crate::node::MOST_PERMITS;
 use crate::quorum::rules::validity;
@@ -29,6 +29,7 @@ const JOB_WITH_KEYS: &str =
     "a job works with one key; use one lock for the job, and acquire the others around it";
 const JOB_WITH_HOLD: &str =
     "the schedule already keeps the job from running again; remove hold_at_least";
+const NEEDS_TTL: &str = "it is missing, and has no default with `extend = false` or `hold_at_least`, because it then decides when the lock ends; set it";
 const RAISE_MAX_TTL: &str = "raise max_ttl in all services";
 
 impl LockOptions {
@@ -166,8 +167,10 @@ impl LockOptions {
         let (ttl, keep) = (self.ttl, self.hold_at_least);
         let most = self.max_hold().unwrap_or(Duration::MAX);
         let period = self.schedule.and_then(Schedule::period);
-        Some(if ttl.is_zero() {
-            ("ttl", "it is missing or too short; use seconds".into())
+        Some(if ttl == NO_TTL {
+            ("ttl", NEEDS_TTL.into())
+        } else if ttl.is_zero() {
+            ("ttl", "it is zero; use seconds".into())
         } else if ttl > max_ttl && !self.extend {
             let fix = "let the lock be renewed (`extend`), use a shorter ttl";
             (
@@ -196,7 +199,7 @@ impl LockOptions {
             let cause = format!("hold_at_least ({keep:?}) is longer than max_ttl ({max_ttl:?})");
             ("hold_at_least", format!("{cause}; {RAISE_MAX_TTL}"))
         } else if most < ttl.min(max_ttl) {
-            let fix = "use a shorter ttl, or a longer max_hold";
+            let fix = "use a longer max_hold, or set a shorter ttl";
             (
                 "ttl",
                 format!("it is longer than max_hold ({most:?}); {fix}"),

@@ -1,6 +1,7 @@
 //! How a lock is acquired and held. One struct has all options, from the call to the release.
 
 mod check;
+mod default_ttl;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub(crate) struct LockOptions {
     /// After [`checked`](Self::checked): sorted, and at least one. All callers take them in this order, so none waits
     /// in a circle.
     pub(crate) keys: PerKey<LockKey>,
+    /// [`NO_TTL`] until it is set, or [chosen](Self::choose_ttl).
     pub(crate) ttl: Duration,
     /// How long to wait. `None`: forever.
     pub(crate) wait: Option<Duration>,
@@ -108,6 +110,9 @@ pub(crate) struct Remembering {
     pub(crate) key: Option<LockKey>,
 }
 
+/// Stands for a TTL that was not set. An `Option` would need another value after the check, and a flag would enlarge each guarded future.
+const NO_TTL: Duration = Duration::new(u64::MAX, 1);
+
 /// The patience of `wait = forever`.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
@@ -130,6 +135,7 @@ impl LockOptions {
         Self {
             name: "unnamed",
             keys,
+            ttl: NO_TTL,
             wait: Some(Duration::ZERO),
             extend: true,
             ..Self::default()

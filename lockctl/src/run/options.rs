@@ -32,9 +32,9 @@ pub(crate) struct Options {
     /// What to lock. Repeat the flag for several locks
     #[arg(long, required = true)]
     pub(super) key: Vec<String>,
-    /// If lockctl dies, the lock is free within this time. It does not limit the command
+    /// If lockctl dies, the lock is free within this time. It does not limit the command [default: at most 30s]
     #[arg(long, value_name = "TIME", value_parser = duration)]
-    ttl: Duration,
+    ttl: Option<Duration>,
     /// How long to wait for the lock, or `forever` [default: try once]
     #[arg(long, value_name = "TIME", value_parser = wait)]
     pub(super) wait: Option<Duration>,
@@ -45,10 +45,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) max_hold: Option<Duration>,
     /// Keep the lock for this time, even if the command ends sooner
-    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "schedule")]
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "schedule", requires = "ttl")]
     hold_at_least: Option<Duration>,
     /// Do not renew the lock, and stop the command before --ttl is over
-    #[arg(long)]
+    #[arg(long, requires = "ttl")]
     pub(super) no_extend: bool,
     /// The exit status if the lock is busy [default: 75, or 0 for a job]
     #[arg(long, value_name = "STATUS", conflicts_with = "repeat")]
@@ -123,7 +123,6 @@ impl Options {
         let mut request = locks
             .lock_all(&self.key)
             .name("lockctl")
-            .ttl(self.ttl)
             .extend(!self.no_extend)
             .hold_at_least(self.hold_at_least.unwrap_or_default())
             // A lost lock must not be released before the command has ended.
@@ -132,6 +131,9 @@ impl Options {
             Some(permits) => request.permits(permits),
             None => request.fenced(true),
         };
+        if let Some(ttl) = self.ttl {
+            request = request.ttl(ttl);
+        }
         if let Some(max_hold) = self.max_hold {
             request = request.max_hold(max_hold);
         }

@@ -205,3 +205,13 @@ async fn a_job_that_exits_with_0_after_a_signal_has_succeeded_with_a_warning() {
     }
     assert_eq!(site.assert("$RUN --tick 2 -- echo ran", 0).0, "");
 }
+
+#[tokio::test]
+async fn without_a_ttl_the_lock_lasts_for_30_seconds_or_half_of_the_period() {
+    for (flags, most) in [("", 30_000), ("--every 40s", 20_000)] {
+        let site = Site::start(1);
+        let _holder = site.hold(flags).await;
+        let left = site.json("inspect k", 0)["expires_in_ms"].as_u64().unwrap();
+        assert!((most / 3..=most).contains(&left), "{flags}: {left}");
+    }
+}

@@ -73,7 +73,7 @@ fn function(number: usize, settings: &Settings, database: &str) -> String {
     if !has("key") && !has("keys") {
         arguments.push(r#"key = "order:{order.id}""#);
     }
-    if !has("ttl") {
+    if !has("ttl") && (has("extend = false") || has("hold_at_least")) {
         arguments.push(r#"ttl = "8s""#);
     }
     let mut arguments = arguments.join(", ").replace("DATABASE", database);

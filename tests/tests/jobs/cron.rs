@@ -143,3 +143,19 @@ async fn invalid_settings_are_refused() {
         assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
     }
 }
+
+#[tokio::test]
+async fn under_the_manager_that_the_error_names_each_job_is_due_once() {
+    #[lock_runtime::distributed_lock(key = "leap", cron = "0 3 29 2 *", catch_up = "1s")]
+    async fn rare() -> Result<Option<u8>, lock_runtime::LockError> {
+        Ok(Some(1))
+    }
+    let error = rare().await.unwrap_err().to_string();
+    assert!(
+        error.contains("LockManager::in_memory_all_due()"),
+        "{error}"
+    );
+    let locks = lock_runtime::LockManager::in_memory_all_due();
+    assert_eq!(locks.scope(rare()).await.unwrap(), Some(1));
+    assert_eq!(locks.scope(rare()).await.unwrap(), None);
+}

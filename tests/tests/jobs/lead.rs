@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet};
+use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{sleep, timeout};
 use tokio::{spawn, task::JoinHandle};
@@ -89,7 +90,7 @@ async fn it_waits_through_an_outage_and_returns_a_mistake() {
             .is_err()
     );
     assert!(matches!(
-        leader.run(|_| work()).await,
+        leader.ttl(Duration::ZERO).run(|_| work()).await,
         Err(LockError::InvalidTtl { .. })
     ));
     assert!(begun().is_empty());

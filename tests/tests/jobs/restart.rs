@@ -173,7 +173,8 @@ async fn a_graceful_task_that_fails_in_a_shutdown_is_logged_and_not_restarted() 
 
 #[tokio::test(start_paused = true)]
 async fn invalid_settings_are_not_retried() {
-    let run = pod().lead("outbox").restart().run(|_| work());
+    let leader = pod().lead("outbox").ttl(Duration::ZERO);
+    let run = leader.restart().run(|_| work());
     assert!(matches!(run.await, Err(LockError::InvalidTtl { .. })));
 }
 

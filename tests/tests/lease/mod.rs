@@ -2,6 +2,7 @@
 
 mod background;
 mod clocks;
+mod default_ttl;
 mod drop_order;
 mod hold_at_least;
 mod inside_others;

@@ -1,4 +1,4 @@
-//! If both `key` and `ttl` are missing, one compilation reports both.
+//! `key` is always required, and `ttl` if it decides when the lock ends.
 use lock_runtime::{LockError, distributed_lock};
 
 #[distributed_lock]
@@ -6,7 +6,7 @@ async fn nothing() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "order")]
+#[distributed_lock(key = "order", extend = false)]
 async fn no_ttl() -> Result<(), LockError> {
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! For an unknown argument, the message suggests a similar name, or lists all arguments.
 use lock_runtime::{LockError, distributed_lock};
 
-#[distributed_lock(key = "order", ttl = "8s", timeout = "2s", retries = 3)]
+#[distributed_lock(key = "order", ttl = "8s", timeout = "2s", retries = 3, colour = 1)]
 async fn unknown() -> Result<(), LockError> {
     Ok(())
 }

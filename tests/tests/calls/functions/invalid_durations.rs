@@ -51,7 +51,7 @@ fn assert_refused(outcome: Result<(), LockError>, reason: &str) {
 async fn invalid_combinations_are_refused_with_a_reason() {
     let locks = locks();
     let second = Duration::from_secs(1);
-    assert_refused(with_ttl(&locks, Duration::ZERO).await, "too short");
+    assert_refused(with_ttl(&locks, Duration::ZERO).await, "it is zero");
     assert!(with_ttl(&locks, MINUTE + second).await.is_ok());
     assert_refused(
         with_max_hold(&locks, second * 7).await,

@@ -1,0 +1,51 @@
+//! The names that other lock libraries have for our arguments.
+
+/// Each hint, and the names that get it. They are in lower case, and without underscores.
+const HINTS: [(&str, &str); 10] = [
+    (
+        "Did you mean `wait` or `max_hold`? `wait` limits the wait for a busy lock, and `max_hold` limits the function",
+        "timeout locktimeout timeoutms timeoutsecs deadline",
+    ),
+    (
+        "Did you mean `wait`? A call tries again for that time, as in `wait = \"2s\"`",
+        "acquiretimeout waittime waittimeout waitfor maxwait block blocking blockingtimeout retry retries retrycount \
+         retrydelay retryinterval retrytimes maxretries tries attempts",
+    ),
+    (
+        "Did you mean `ttl` or `max_hold`? `ttl` frees the lock of a process that has died, and `max_hold` limits the function",
+        "duration expire expires expiry expiration expirein expiresin expiretime leasetime leaseduration lifetime \
+         lockatmostfor atmostfor lockttl ttlms ttlsecs validity",
+    ),
+    (
+        "Did you mean `every` or `cron`? With one of them, a job succeeds once for each period or due time",
+        "interval period schedule fixedrate fixeddelay rate repeat lockatleastfor atleastfor",
+    ),
+    (
+        "Did you mean `key`? It names the lock, as in `key = \"order:{id}\"`",
+        "id lock lockname lockkey lockid resource",
+    ),
+    (
+        "Did you mean `permits`? For at most three calls at a time, write `permits = 3`",
+        "capacity concurrency count limit max maxconcurrency maxconcurrent maxholders parallel parallelism permit semaphore slots",
+    ),
+    (
+        "Did you mean `max_hold`? A lock is renewed while its function runs, and `max_hold` limits that time",
+        "autoextend autorenew autorenewal renew refresh keepalive heartbeat watchdog",
+    ),
+    (
+        "Did you mean `on_busy`? It says what the function returns if its lock is busy, as in `on_busy = skip`",
+        "skip skipiflocked fallback onlocked oncontention trylock",
+    ),
+    (
+        "Did you mean `manager`? The servers and the prefix are settings of a `LockManager`",
+        "client connection url redisurl nodes servers prefix",
+    ),
+    ("Did you mean `zone`?", "timezone tz"),
+];
+
+/// Returns what to write instead of an unknown argument. `waitTime` and `wait_time` get the same hint.
+pub(super) fn hint(name: &str) -> Option<&'static str> {
+    let name = name.replace('_', "").to_lowercase();
+    let has_name = |names: &str| names.split(' ').any(|known| known == name);
+    HINTS.iter().find(|it| has_name(it.1)).map(|it| it.0)
+}
