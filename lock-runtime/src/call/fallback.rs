@@ -25,7 +25,7 @@ impl<T> Answer for T {}
     label = "if the lock is not acquired, the function has to return something else",
     note = "add `on_error = |error| …` to the attribute: it turns the error into the return value",
     note = "or return a `Result<_, E>` whose `E: From<lock_runtime::LockError>` (`LockError` itself, `io::Error`, \
-            `anyhow::Error` and `Box<dyn Error>` are such types)",
+            `anyhow::Error` and `Box<dyn Error + Send + Sync>` are such types)",
     note = "or write `on_busy = skip`, if the function returns `()`, `Option<_>`, `Result<(), E>` or \
             `Result<Option<_>, E>`"
 )]
@@ -40,7 +40,7 @@ pub trait FromLockError: Sized {
     label = "if the lock is not acquired, the function has to return this error type",
     note = "add `on_error = |error| Err(…)` to the attribute: it turns the error into the return value",
     note = "or write `impl From<lock_runtime::LockError> for {Self}`, if the type is yours",
-    note = "for axum's `StatusCode` and `Response`, enable the feature `axum` of `lock-runtime`"
+    note = "for axum's `StatusCode`, `(StatusCode, String)` and `Response`, enable the feature `axum` of `lock-runtime`"
 )]
 pub trait LockFailure {
     /// The same as `From`. The compiler shows another message if it is missing.

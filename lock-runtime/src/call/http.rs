@@ -19,22 +19,30 @@ impl From<LockError> for StatusCode {
     }
 }
 
+/// The status of the error, and a text that names no key and no server. A tuple cannot have `Retry-After`.
+impl From<LockError> for (StatusCode, String) {
+    fn from(error: LockError) -> Self {
+        ((&error).into(), text_for_client(&error).to_owned())
+    }
+}
+
 /// The status of the error, with `Retry-After: 1` for a busy lock. The text does not name the key.
 impl IntoResponse for LockError {
     fn into_response(self) -> Response {
-        let text = match self {
-            Self::Busy { .. } => {
-                let again = [(header::RETRY_AFTER, "1")];
-                return (StatusCode::from(&self), again, "busy, try again\n").into_response();
-            }
-            Self::NotDue { .. } => "not due\n",
-            Self::AlreadyDone { .. } => "already done\n",
-            Self::Conflict { .. } => "this key was already used for another request\n",
-            _ if self.http_status() == 503 => "not available, try again later\n",
-            Self::InvalidKey { .. } => "the request cannot be processed\n",
-            _ => "internal error\n",
-        };
-        (StatusCode::from(&self), text).into_response()
+        let again = matches!(self, Self::Busy { .. }).then_some([(header::RETRY_AFTER, "1")]);
+        (StatusCode::from(&self), again, text_for_client(&self)).into_response()
+    }
+}
+
+fn text_for_client(error: &LockError) -> &'static str {
+    match error {
+        LockError::Busy { .. } => "busy, try again\n",
+        LockError::NotDue { .. } => "not due\n",
+        LockError::AlreadyDone { .. } => "already done\n",
+        LockError::Conflict { .. } => "this key was already used for another request\n",
+        _ if error.http_status() == 503 => "not available, try again later\n",
+        LockError::InvalidKey { .. } => "the request cannot be processed\n",
+        _ => "internal error\n",
     }
 }
 
