@@ -1,39 +1,4 @@
 //! Names of earlier releases. They keep released programs compiling, and the library does not use them.
-//!
-//! # Upgrade from db00b39
-//!
-//! Each warning names the replacement of a deprecated item. `Verdict` gives no warning, and is now `LockStatus`.
-//! `connections_per_node` has no effect. `Finding::risk()` borrows from its finding.
-//!
-//! The compiler does not find these changes:
-//!
-//! | case | db00b39 | now |
-//! |---|---|---|
-//! | `NotConfigured.is_outage()` | `true` | `false` |
-//! | no manager, and the function returns `()` or `Option` | logs | panics in debug builds |
-//! | `ttl` above `max_ttl`, with renewal | `InvalidTtl` | is shortened, with a warning |
-//! | HTTP status of `Lost`, `AlreadyHeld`, `InvalidTtl`, `NotConfigured` | 503 | 500 |
-//! | HTTP status of `InvalidKey` | 503 | 400 |
-//! | `Retry-After` | the rest of the lease | 1 |
-//! | body of a 503 | `the lock service is not available` | `not available, try again later` |
-//! | `Debug` of errors | the fields | the same as `Display` |
-//! | `DownCause` in an `as` cast | a number | another number |
-//!
-//! The default `node_timeout` is 250 ms instead of 50 ms, and `FindingKind` has other variants. Errors, reports and log lines have other words
-//! and targets. An outage is a throttled `ERROR` without `attempts`, instead of a `WARN`.
-//!
-//! The rest of this paragraph applies to an upgrade from 8cbbeeb too.
-//! A call can get `Overloaded`, and a damaged record gives `Unreadable` instead of `NoQuorum`. Nodes in memory refuse future ticks.
-//! With several nodes, `check` fails if `INFO` is forbidden or hides restarts. First calls wait for their connections, and `shutdown` can exceed
-//! its limit while the nodes confirm thousands of releases. The example `cron` locks `cron:report` instead of `cron:clean-up`.
-//!
-//! The label `node` of the metrics is now `lock_node`, so install the current rules. To keep your own queries, add this to the scrape job:
-//!
-//! ```yaml
-//! metric_relabel_configs:
-//!   - { source_labels: [lock_node], regex: (.+), target_label: node }
-//! ```
-#![allow(missing_docs, reason = "each deprecation note names the replacement")]
 
 use std::time::Duration;
 
@@ -49,13 +14,16 @@ use crate::token::LockOwner;
 /// Deprecated: use [`LockStatus`].
 pub use crate::admin::LockStatus as Verdict;
 
+#[doc(hidden)]
 #[deprecated(note = "use `Holder`")]
 pub type Holding = Holder;
 
+#[doc(hidden)]
 #[deprecated(note = "use `ShutdownReport`")]
 pub type Shutdown = ShutdownReport;
 
 impl LockManagerBuilder {
+    #[doc(hidden)]
     #[deprecated(note = "it has no effect, because all calls share one connection to each server")]
     pub fn connections_per_node(self, _connections: usize) -> Self {
         self
@@ -63,36 +31,42 @@ impl LockManagerBuilder {
 }
 
 impl Finding {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `fix`")]
     #[must_use]
     pub fn change(&self) -> String {
         self.fix.clone()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `summary`")]
     #[must_use]
     pub fn found(&self) -> String {
         self.summary.clone()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `kind`")]
     #[must_use]
     pub fn kind(&self) -> &FindingKind {
         &self.kind
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `nodes`")]
     #[must_use]
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &str> {
         self.nodes.iter().map(|node| &**node)
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `impact`")]
     #[must_use]
     pub fn risk(&self) -> &str {
         &self.impact
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `severity`")]
     #[must_use]
     pub fn severity(&self) -> Severity {
@@ -101,12 +75,14 @@ impl Finding {
 }
 
 impl ForceRelease {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `key`")]
     #[must_use]
     pub fn key(&self) -> &str {
         self.key.as_str()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `nodes`")]
     #[must_use]
     pub fn nodes(&self) -> &[NodeRelease] {
@@ -115,12 +91,14 @@ impl ForceRelease {
 }
 
 impl Holder {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `owner`")]
     #[must_use]
     pub fn owner(&self) -> &LockOwner {
         &self.owner
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `remaining`")]
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
@@ -129,18 +107,21 @@ impl Holder {
 }
 
 impl Inspection {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `key`")]
     #[must_use]
     pub fn key(&self) -> &str {
         self.key.as_str()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `nodes`")]
     #[must_use]
     pub fn nodes(&self) -> &[NodeInspection] {
         &self.nodes
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use `status()`")]
     #[must_use]
     pub fn verdict(&self) -> LockStatus {
@@ -149,30 +130,35 @@ impl Inspection {
 }
 
 impl NodeInspection {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `abstains`")]
     #[must_use]
     pub fn abstains(&self) -> Option<Duration> {
         self.abstains
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `error`")]
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `fence`")]
     #[must_use]
     pub fn fence(&self) -> Option<u64> {
         self.fence
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `holder`")]
     #[must_use]
     pub fn holding(&self) -> Option<&Holder> {
         self.holder.as_ref()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `node`")]
     #[must_use]
     pub fn node(&self) -> &str {
@@ -181,24 +167,28 @@ impl NodeInspection {
 }
 
 impl NodeRelease {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `error`")]
     #[must_use]
     pub fn error(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `free_in`")]
     #[must_use]
     pub fn free_in(&self) -> Option<Duration> {
         self.free_in
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `node`")]
     #[must_use]
     pub fn node(&self) -> &str {
         &self.node
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `taken_from`")]
     #[must_use]
     pub fn taken_from(&self) -> Option<&LockOwner> {
@@ -207,12 +197,14 @@ impl NodeRelease {
 }
 
 impl NodeVote {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `node`")]
     #[must_use]
     pub fn node(&self) -> &str {
         &self.node
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `vote`")]
     #[must_use]
     pub fn vote(&self) -> &Vote {
@@ -221,12 +213,14 @@ impl NodeVote {
 }
 
 impl Report {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `findings`")]
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `servers`")]
     #[must_use]
     pub fn servers(&self) -> &[ServerReport] {
@@ -235,36 +229,42 @@ impl Report {
 }
 
 impl ServerReport {
+    #[doc(hidden)]
     #[deprecated(note = "use the field `node`")]
     #[must_use]
     pub fn node(&self) -> &str {
         &self.node
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `replicas`")]
     #[must_use]
     pub fn replicas(&self) -> Option<usize> {
         self.replicas
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `round_trip`")]
     #[must_use]
     pub fn round_trip(&self) -> Option<Duration> {
         self.round_trip
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `server`")]
     #[must_use]
     pub fn server(&self) -> &str {
         &self.server
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `state`")]
     #[must_use]
     pub fn state(&self) -> &ServerState {
         &self.state
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use the field `version`")]
     #[must_use]
     pub fn version(&self) -> Option<&str> {

@@ -21,7 +21,7 @@
 //!
 //! | I want to … | see |
 //! |---|---|
-//! | lock a function | [`distributed_lock`](macro@crate::distributed_lock) |
+//! | lock a function | [`distributed_lock`](macro@crate::distributed_lock), and all its arguments in [`attribute`] |
 //! | make a payment safe against hang-ups and retries | `remember` of the attribute, and `docs/payments.md` |
 //! | commit work in my database exactly once | [`transaction`] |
 //! | call a card provider at most once | [`Lease::point_of_no_return`] |
@@ -32,9 +32,9 @@
 //! | check that I still hold the lock, or get a fencing token | [`Lease`] |
 //! | make sure that a function is only called under a lock | [`assert_held`] |
 //! | shut down cleanly | [`LockManager::shutdown`] |
-//! | write a test without Redis | [`LockManager::in_memory`], [`LockManager::unavailable`], [`LockManager::scope`] |
+//! | write a test without Redis | [`LockManager::in_memory_all_due`], [`LockManager::unavailable`], [`LockManager::scope`] |
 //! | check my Redis setup | [`LockManager::check`] |
-//! | see who holds a lock, or free it | [`LockManager::list`], [`LockManager::inspect`], [`LockManager::force_release`] |
+//! | see who holds a lock, or free it | [`LockManager::list`], [`LockManager::inspect`], [`LockManager::force_release`], and their types in [`admin`] |
 //!
 //! The folder `docs` of the repository has recipes, guarantees, and a fix for each error.
 //!
@@ -54,7 +54,7 @@
 //! | `macros` (default) | the attribute [`distributed_lock`](macro@crate::distributed_lock) |
 //! | `axum` | [`LockError`] as an HTTP response: 429 if the lock is busy, 503 in an outage |
 //! | `cron` | `cron`, `zone` and `catch_up`: jobs with a cron expression |
-//! | `metrics` | metrics through the crate `metrics`, and the module `buckets` |
+//! | `metrics-025`, `metrics` | metrics through version 0.25 or 0.24 of the crate `metrics`, and the module `buckets` |
 //! | `remember` | `remember` and `request`: a retry gets the stored result of the first call |
 //! | `sqlx-08`, `sqlx-09` | the pools of that version of sqlx as `database`. Only 0.9 needs Rust 1.94 |
 //! | `sea-orm-2`, `diesel-async-010` | the pools of these ORMs as `database`. `SeaORM` needs Rust 1.94 |
@@ -63,21 +63,25 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "macros")]
-#[doc = include_str!("attribute.md")]
-#[doc = include_str!("attribute_details.md")]
 pub use lock_macros::distributed_lock;
 
-pub use admin::check::{
-    DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity,
-};
+#[cfg(feature = "macros")]
+#[doc = include_str!("attribute.md")]
+#[doc = include_str!("attribute_details.md")]
+pub mod attribute {}
+
+// Released programs name these types here.
+#[doc(hidden)]
 pub use admin::{
-    Cleared, Doubt, ForceRelease, Inspection, Listing, LockStatus, NodeInspection, NodeRelease,
-    Permit, ReceiptKind, StoredResult, WithDatabase,
+    Cleared, Doubt, DownCause, Finding, FindingKind, ForceRelease, Inspection, Listing, LockStatus,
+    NodeInspection, NodeRelease, Permit, ReceiptKind, Report, ServerReport, ServerState, Severity,
+    StoredResult, WithDatabase,
 };
 pub use call::{Finish, assert_held};
 #[cfg(feature = "remember")]
 pub use call::{Remember, Remembered, Stop};
 pub use config::{LockManagerBuilder, NodeSpec, memory};
+#[doc(hidden)]
 #[expect(deprecated)]
 pub use deprecated::{Holding, Shutdown, Verdict};
 pub use error::{AlreadyInstalled, ConfigError, LastRun, LockError, NodeVote, ReleaseError, Vote};
@@ -96,7 +100,7 @@ pub use node::redis::tls::Tls;
 pub use options::OnLost;
 pub use quorum::Tick;
 pub use telemetry::Stats;
-#[cfg(feature = "metrics")]
+#[cfg(any(feature = "metrics", feature = "metrics-025"))]
 pub use telemetry::buckets;
 pub use token::LockOwner;
 /// The version of rustls that [`Tls::rustls_config`] takes.
@@ -104,7 +108,7 @@ pub use token::LockOwner;
 pub use tokio_rustls::rustls;
 
 mod acquire;
-mod admin;
+pub mod admin;
 mod call;
 mod config;
 mod database;
@@ -168,7 +172,7 @@ pub mod __private {
         closure()
     }
 
-    /// The number of tasks of a manager: one for each connection, one for each open request, and one that renews
+    /// The number of tasks of a manager: one for all connections, one for each open request, and one that renews
     /// leases.
     #[must_use]
     pub fn tasks(manager: &LockManager) -> usize {

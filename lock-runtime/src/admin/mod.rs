@@ -1,4 +1,5 @@
-//! The tools for operators: list locks, show a holder, and take a lock from it.
+//! The types for operators. [`check`](crate::LockManager::check), [`list`](crate::LockManager::list),
+//! [`inspect`](crate::LockManager::inspect) and [`force_release`](crate::LockManager::force_release) return them.
 
 pub(crate) mod check;
 mod database;
@@ -18,6 +19,7 @@ use crate::node::{MOST_PERMITS, NodeError};
 use crate::quorum::Quorum;
 use crate::telemetry::report;
 
+pub use check::{DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 pub use database::{Cleared, WithDatabase};
 pub use force_release::{ForceRelease, NodeRelease};
 pub use inspection::{

@@ -19,7 +19,7 @@ use crate::error::{LockError, panic_text};
 use crate::jobs::reports::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::scoped;
-use crate::telemetry::Cancellation;
+use crate::telemetry::{Cancellation, has_subscriber};
 
 impl Guard {
     /// Starts the work in a task, which releases the lock. Dropping the future does not stop it. `failure` describes an
@@ -38,12 +38,14 @@ impl Guard {
         let enclosing = current::all();
         let joined = enclosing.iter().cloned().map(Guarded::join);
         self.enclosing = Some(Box::new(joined.collect()));
+        // Setting any subscriber, even an empty one, would end the lines for the crate `log` in the whole process.
+        let subscriber = has_subscriber().then(|| dispatcher::get_default(Dispatch::clone));
         let mut ending = Ending {
             outcome: None,
             failure,
             lease: Arc::clone(&lease),
             span: Span::current(),
-            subscriber: dispatcher::get_default(Dispatch::clone),
+            subscriber: subscriber.clone(),
         };
         let work = AssertUnwindSafe(Box::pin(work(self))).catch_unwind();
         let task = async move {
@@ -55,9 +57,11 @@ impl Guard {
             });
             ending
         };
-        let task = Reports::follow(task)
-            .in_current_span()
-            .with_current_subscriber();
+        let task = Reports::follow(task).in_current_span();
+        let task = match subscriber {
+            Some(subscriber) => Either::Left(task.with_subscriber(subscriber)),
+            None => Either::Right(task),
+        };
         let task = runtime.spawn(match scoped() {
             Some(manager) => Either::Left(manager.scope(task)),
             None => Either::Right(task),
@@ -79,7 +83,7 @@ struct Ending<T, D: Fn(&T) -> Option<String>> {
     lease: Arc<Lease>,
     /// The span and the subscriber of the caller. The runtime drops this value outside of both.
     span: Span,
-    subscriber: Dispatch,
+    subscriber: Option<Dispatch>,
 }
 
 impl<T, D: Fn(&T) -> Option<String>> Drop for Ending<T, D> {
@@ -96,6 +100,9 @@ impl<T, D: Fn(&T) -> Option<String>> Drop for Ending<T, D> {
             Some(Err(panic)) => (Cancellation::Panicked, Some(panic_text(&**panic))),
         };
         let report = || report_without_caller(self.lease.inner(), outcome, error.as_deref());
-        dispatcher::with_default(&self.subscriber, || self.span.in_scope(report));
+        match &self.subscriber {
+            Some(subscriber) => dispatcher::with_default(subscriber, || self.span.in_scope(report)),
+            None => report(),
+        }
     }
 }

@@ -11,10 +11,10 @@ macro_rules! labels {
         }
 
         impl $name {
-            #[cfg(feature = "metrics")]
+            #[cfg(any(feature = "metrics", feature = "metrics-025"))]
             pub(crate) const LABELS: &[&str] = &[$($label),+];
 
-            #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "most labels are for metrics"))]
+            #[cfg_attr(not(any(feature = "metrics", feature = "metrics-025")), allow(dead_code, reason = "most labels are for metrics"))]
             pub(crate) const fn label(self) -> &'static str {
                 match self {
                     $(Self::$variant => $label,)+

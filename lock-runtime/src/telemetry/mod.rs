@@ -2,9 +2,9 @@
 
 mod labels;
 mod log_throttle;
-#[cfg(feature = "metrics")]
+#[cfg(any(feature = "metrics", feature = "metrics-025"))]
 mod metrics;
-#[cfg(not(feature = "metrics"))]
+#[cfg(not(any(feature = "metrics", feature = "metrics-025")))]
 #[path = "without_metrics.rs"]
 mod metrics;
 mod recent_reasons;
@@ -12,7 +12,7 @@ mod report;
 mod span;
 mod stats;
 
-#[cfg(feature = "metrics")]
+#[cfg(any(feature = "metrics", feature = "metrics-025"))]
 pub use metrics::buckets;
 pub use stats::Stats;
 
@@ -26,5 +26,5 @@ pub(crate) use metrics::{
 };
 pub(crate) use recent_reasons::RecentReasons;
 pub(crate) use report::{never_report_here, report};
-pub(crate) use span::CallSpan;
+pub(crate) use span::{CallSpan, has_subscriber};
 pub(crate) use stats::Counters;

@@ -11,10 +11,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::field::{Empty, display};
 use tracing::span::{Entered, Span};
+use tracing::subscriber::NoSubscriber;
 
 use super::Acquisition;
 use crate::key::LockKey;
 use crate::util::time;
+
+/// Without a subscriber, tracing sends its events to the crate `log`.
+pub(crate) fn has_subscriber() -> bool {
+    tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>())
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallSpan(Option<Arc<Open>>);
@@ -31,6 +37,10 @@ struct Open {
 impl CallSpan {
     /// It contains the keys only at the level `DEBUG`, because keys can be personal data.
     pub(crate) fn open(name: &'static str, keys: &[LockKey]) -> Self {
+        // Without a subscriber, each span would become a line for the crate `log`.
+        if !has_subscriber() {
+            return Self(None);
+        }
         let span = tracing::info_span!(
             target: "lock_runtime",
             "distributed_lock",

@@ -1,9 +1,10 @@
-//! The tools for operators: checks, logs, metrics, alerts, manifests and the runbook.
+//! The tools for operators: checks, logs, metrics and spans.
 
 mod check;
 mod check_permissions;
 mod force_release;
 mod inspect;
+mod log_crate;
 mod logs;
 mod permits;
 mod telemetry;

@@ -1,5 +1,6 @@
 //! This version can share servers with the last release.
 
+mod hidden;
 mod stored;
 mod together;
 

@@ -1,4 +1,4 @@
-//! Redis servers in all forms: Sentinel, Cluster, TLS, replicas, and clients in other languages.
+//! Redis servers in all forms: Sentinel, Cluster, TLS and replicas.
 
 mod certificates;
 mod cluster;

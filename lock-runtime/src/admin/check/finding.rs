@@ -58,20 +58,6 @@ impl fmt::Display for Severity {
 }
 
 /// What a [`Finding`] is about. The field `summary` has the details.
-///
-/// # Upgrade from db00b39
-///
-/// The variants have no named fields. Read `summary`, `impact` and `fix` of the [`Finding`] instead.
-///
-/// | in db00b39 | now |
-/// |---|---|
-/// | `Down { cause, .. }` | `Down(cause)` |
-/// | `InCluster`, `Replica`, `SameServer` | `Down` with `DownCause::InCluster`, `IsReplica`, `SameServer` |
-/// | `Deaf` | `NoTracking` |
-/// | `New` | `NewDeployment` |
-/// | `NotLookedAt` | `NotChecked` |
-/// | `Young` | `RecentlyRestarted` |
-/// | `ClockApart`, `OwnClockApart`, `SentinelsNotNamed` | not reported |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FindingKind {

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use metrics::{Gauge, Key, Label, with_recorder};
 use tokio::time::Instant;
 
 use super::catalogue::{
@@ -14,7 +13,8 @@ use super::catalogue::{
     LEADERS, LOSSES, OVERDUE, PERIOD, RELEASES_FAILED, RENEWALS, RESULTS, TRANSACTIONS, WAIT,
     WAITERS, WITHOUT_REDIS,
 };
-use super::{ByLabel, METADATA, count, introduce, observe, set};
+use super::recorders::{Gauge, Key, Label};
+use super::{ByLabel, count, introduce, observe, set};
 use crate::telemetry::{
     Acquisition, Cancellation, Loss, RenewalOutcome, ResultOutcome, TransactionOutcome,
 };
@@ -102,8 +102,8 @@ impl fmt::Debug for CallMetrics {
 
 impl CallMetrics {
     fn new(name: &'static str) -> Self {
-        let label = Label::from_static_parts("name", name);
-        let key = |metric: &'static str| Arc::new(Key::from_parts(metric, vec![label.clone()]));
+        let label = Label::new("name", name);
+        let key = |metric: &'static str| Arc::new(Key::new(metric, std::slice::from_ref(&label)));
         Self(Arc::new(Series {
             name,
             acquisitions: ByLabel::new(ACQUISITIONS, &label, "outcome", Acquisition::LABELS),
@@ -147,7 +147,7 @@ impl CallMetrics {
 
     /// A call begins.
     pub(crate) fn call(&self) -> WaitingCall {
-        let waiters = with_recorder(|recorder| recorder.register_gauge(&self.0.waiters, &METADATA));
+        let waiters = self.0.waiters.gauge();
         waiters.increment(1.0);
         WaitingCall {
             waiters,
@@ -207,7 +207,7 @@ impl CallMetrics {
         labels: &'static [&'static str],
     ) {
         if series.get().is_none() {
-            let label = Label::from_static_parts("name", self.0.name);
+            let label = Label::new("name", self.0.name);
             series
                 .get_or_init(|| ByLabel::new(metric, &label, "outcome", labels))
                 .begin();
@@ -299,13 +299,13 @@ impl CallMetrics {
     }
 
     fn leaders(&self) -> Gauge {
-        with_recorder(|recorder| recorder.register_gauge(&self.key(LEADERS), &METADATA))
+        self.key(LEADERS).gauge()
     }
 
     /// For a series that is too rare to store its name.
     fn key(&self, metric: &'static str) -> Arc<Key> {
-        let label = Label::from_static_parts("name", self.0.name);
-        Arc::new(Key::from_parts(metric, vec![label]))
+        let label = Label::new("name", self.0.name);
+        Arc::new(Key::new(metric, &[label]))
     }
 }
 

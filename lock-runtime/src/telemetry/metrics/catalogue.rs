@@ -1,6 +1,6 @@
 //! The names and descriptions of all metrics. `docs/telemetry.md` explains them.
 
-use metrics::{Unit, with_recorder};
+use super::recorders::{self, Kind, Unit};
 
 pub(super) const ACQUISITIONS: &str = "lock_acquisitions_total";
 pub(super) const WAIT: &str = "lock_wait_seconds";
@@ -83,15 +83,13 @@ pub(super) fn describe() {
         (HOLD_RATIO, Unit::Count, "The same as a fraction of the TTL"),
         (ROUND_TRIP, Unit::Seconds, "From a request to its answer"),
     ];
-    with_recorder(|recorder| {
-        for (name, words) in counters {
-            recorder.describe_counter(name.into(), Some(Unit::Count), words.into());
-        }
-        for (name, unit, words) in gauges {
-            recorder.describe_gauge(name.into(), Some(unit), words.into());
-        }
-        for (name, unit, words) in histograms {
-            recorder.describe_histogram(name.into(), Some(unit), words.into());
-        }
-    });
+    for (name, words) in counters {
+        recorders::describe(name, Kind::Counter, words);
+    }
+    for (name, unit, words) in gauges {
+        recorders::describe(name, Kind::Gauge(unit), words);
+    }
+    for (name, unit, words) in histograms {
+        recorders::describe(name, Kind::Histogram(unit), words);
+    }
 }

@@ -8,40 +8,31 @@ pub mod buckets;
 mod calls;
 mod catalogue;
 mod nodes;
+mod recorders;
 mod samples;
 
 use std::sync::{Arc, LazyLock};
 
-use metrics::{Key, Label, Level, Metadata, with_recorder};
-
 use super::{QuorumOutcome, report};
 use catalogue::ATTEMPTS;
+use recorders::{Key, Label};
 
 pub(crate) use calls::{CallMetrics, Meters, WaitingCall, count_refused};
 pub(crate) use nodes::{NodeMeter, watch};
 
-static METADATA: Metadata<'static> =
-    Metadata::new("lock_runtime", Level::INFO, Some(module_path!()));
-
 fn count(key: &Arc<Key>, events: u64) {
     let key = Arc::clone(key);
-    report(move || {
-        with_recorder(|recorder| recorder.register_counter(&key, &METADATA).increment(events));
-    });
+    report(move || key.count(events));
 }
 
 fn observe(key: &Arc<Key>, value: f64) {
     let key = Arc::clone(key);
-    report(move || {
-        with_recorder(|recorder| recorder.register_histogram(&key, &METADATA).record(value));
-    });
+    report(move || key.observe(&[value]));
 }
 
 fn set(key: &Arc<Key>, value: f64) {
     let key = Arc::clone(key);
-    report(move || {
-        with_recorder(|recorder| recorder.register_gauge(&key, &METADATA).set(value));
-    });
+    report(move || key.set(value));
 }
 
 /// The series of one metric, one for each value of a label.
@@ -55,8 +46,8 @@ impl ByLabel {
         values: &[&'static str],
     ) -> Self {
         let key = |value| {
-            let label = Label::from_static_parts(label, value);
-            Arc::new(Key::from_parts(metric, vec![owner.clone(), label]))
+            let label = Label::new(label, value);
+            Arc::new(Key::new(metric, &[owner.clone(), label]))
         };
         Self(values.iter().map(|&value| (value, key(value))).collect())
     }
@@ -83,8 +74,8 @@ impl ByLabel {
 
 static ATTEMPTED: LazyLock<Vec<(&str, Arc<Key>)>> = LazyLock::new(|| {
     let key = |outcome: &&'static str| {
-        let label = Label::from_static_parts("outcome", outcome);
-        (*outcome, Arc::new(Key::from_parts(ATTEMPTS, vec![label])))
+        let label = Label::new("outcome", *outcome);
+        (*outcome, Arc::new(Key::new(ATTEMPTS, &[label])))
     };
     QuorumOutcome::LABELS.iter().map(key).collect()
 });

@@ -4,13 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::{Key, Label, with_recorder};
 use tokio::time::{Instant, sleep};
 
 use super::catalogue::{FAILURES, ROUND_TRIP, UP, VOTES};
+use super::recorders::{Key, Label};
 use super::samples::Samples;
-use super::{ByLabel, METADATA};
-use crate::telemetry::{Failure, NodeState, report};
+use super::{ByLabel, set};
+use crate::telemetry::{Failure, NodeState};
 
 /// How often the state of a node is recorded.
 const LOOK: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl fmt::Debug for NodeMeter {
 impl NodeMeter {
     pub(crate) fn new(node: &Arc<str>) -> Self {
         Self {
-            round_trip: Samples::new(Key::from_parts(ROUND_TRIP, vec![label(node)])),
+            round_trip: Samples::new(Key::new(ROUND_TRIP, &[label(node)])),
             failures: failures(node),
         }
     }
@@ -72,8 +72,8 @@ pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
     look: L,
 ) -> Option<impl Future<Output = ()> + use<L>> {
     let watched = WatchedNode {
-        up: Arc::new(Key::from_parts(UP, vec![label(node)])),
-        votes: Arc::new(Key::from_parts(VOTES, vec![label(node)])),
+        up: Arc::new(Key::new(UP, &[label(node)])),
+        votes: Arc::new(Key::new(VOTES, &[label(node)])),
         failures: failures(node),
     };
     watched.stands(NodeState::default());
@@ -100,13 +100,7 @@ struct WatchedNode {
 impl WatchedNode {
     fn stands(&self, state: NodeState) {
         for (key, is) in [(&self.up, state.up), (&self.votes, state.votes)] {
-            let key = Arc::clone(key);
-            report(move || {
-                with_recorder(|recorder| {
-                    let gauge = recorder.register_gauge(&key, &METADATA);
-                    gauge.set(if is { 1.0 } else { 0.0 });
-                });
-            });
+            set(key, if is { 1.0 } else { 0.0 });
         }
         self.failures.begin();
     }

@@ -3,9 +3,8 @@
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use metrics::{Key, with_recorder};
-
-use super::{METADATA, observe};
+use super::observe;
+use super::recorders::Key;
 use crate::telemetry::report;
 use crate::util::mutex::Locked;
 
@@ -53,11 +52,7 @@ impl Queued {
     fn record(mut self) {
         let Some(samples) = self.0.take() else { return };
         let values = mem::take(&mut *samples.values());
-        let histogram =
-            with_recorder(|recorder| recorder.register_histogram(&samples.key, &METADATA));
-        for value in values {
-            histogram.record(value);
-        }
+        samples.key.observe(&values);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Metrics, spans and events match `docs/telemetry.md`, and contain no keys above the level `DEBUG`.
 
+mod both_versions;
 mod call_metrics;
 mod docs_tables;
 mod endings;

@@ -1,0 +1,65 @@
+//! A flash sale with axum. A busy product is 429, and an outage of Redis is 503.
+//!
+//! Run it with `cargo run --example flash_sale --features metrics`.
+
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::{env, error::Error, time::Duration};
+
+use axum::routing::{get, post};
+use axum::{Router, extract::Path, http::StatusCode};
+use lock_runtime::{LockManager, buckets, distributed_lock, install};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
+use tokio::{net::TcpListener, time::sleep};
+
+/// The stock of each product. It stands for your database, which all replicas share.
+static STOCK: [AtomicU32; 3] = [const { AtomicU32::new(10) }; 3];
+
+/// Without `on_cancel = finish`, a client that hangs up would stop this between its two writes.
+#[distributed_lock(key = "product:{id}", ttl = "8s", wait = "1s", on_cancel = finish)]
+async fn buy(Path(id): Path<usize>) -> Result<String, (StatusCode, String)> {
+    let unknown = || (StatusCode::NOT_FOUND, "no such product\n".into());
+    let stock = STOCK.get(id).ok_or_else(unknown)?;
+    let left = stock.load(SeqCst).checked_sub(1);
+    let left = left.ok_or_else(|| (StatusCode::GONE, "sold out\n".into()))?;
+    stock.store(left, SeqCst);
+    sleep(Duration::from_millis(300)).await; // stands for the write of the order
+    metrics::counter!("orders_total").increment(1);
+    Ok(format!("ordered, {left} left\n"))
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt().init();
+    let mut exporter = PrometheusBuilder::new();
+    for &(name, bounds) in buckets::ALL {
+        exporter = exporter.set_buckets_for_metric(Matcher::Full(name.into()), bounds)?;
+    }
+    let prometheus = exporter.install_recorder()?;
+    let upkeep = prometheus.clone();
+    tokio::spawn(async move {
+        loop {
+            sleep(Duration::from_secs(5)).await;
+            upkeep.run_upkeep();
+        }
+    });
+
+    // Without LOCK_NODES="redis://10.0.0.1:6379", the locks only work in this process.
+    let locks = match env::var_os("LOCK_NODES") {
+        Some(_) => LockManager::from_env()?,
+        None => LockManager::in_memory(),
+    };
+    install(locks.clone())?;
+    let routes = Router::new()
+        .route("/buy/{id}", post(buy))
+        .route("/metrics", get(async move || prometheus.render()));
+    let address = env::var("LISTEN").unwrap_or("127.0.0.1:8080".into());
+    let listener = TcpListener::bind(address).await?;
+    println!("try: curl -X POST http://{}/buy/1", listener.local_addr()?);
+
+    // At Ctrl-C, open orders are finished. `payments` also handles the SIGTERM of a rollout.
+    let stop = async { drop(tokio::signal::ctrl_c().await) };
+    let server = axum::serve(listener, routes).with_graceful_shutdown(stop);
+    server.await?;
+    locks.shutdown(Duration::from_secs(25)).await;
+    Ok(())
+}

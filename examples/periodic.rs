@@ -1,0 +1,24 @@
+//! A job that runs once in each period, on one replica. Run it with `cargo run --example periodic`.
+
+use std::{env, error::Error};
+
+use lock_runtime::{LockError, LockManager, distributed_lock};
+
+/// After a crash or a rollout, another replica starts the job again. So it must be safe to repeat.
+#[distributed_lock(key = "job:report", every = "2s")]
+async fn send_report() -> Result<(), LockError> {
+    println!("process {} sends the report", std::process::id());
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    // `repeat` logs errors, and tries again.
+    tracing_subscriber::fmt().init();
+    // Without LOCK_NODES="redis://10.0.0.1:6379", the locks only work in this process.
+    let locks = match env::var_os("LOCK_NODES") {
+        Some(_) => LockManager::from_env()?,
+        None => LockManager::in_memory(),
+    };
+    Ok(locks.repeat(send_report).await?)
+}
