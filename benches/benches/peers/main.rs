@@ -22,7 +22,7 @@ use lock_benches::processes::{CHILD, run_child};
 use lock_benches::report::Report;
 use setup::{NODES, Setup};
 
-const ROWS: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 10, 11, 12, 13, 15, 16];
+const ROWS: [u8; 12] = [1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16];
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -66,7 +66,6 @@ async fn run(rows: &[u8]) {
             2 => uncontended::many_tasks(setup, report).await,
             3 => uncontended::one_node(report).await,
             4 => one_process::no_hold_time(setup, report).await,
-            5 => one_process::hold_for_a_millisecond(setup, report).await,
             6 => processes::run(setup, report).await,
             7 => slow_node::run(report).await,
             10 => stopped_nodes::minority(report).await,

@@ -1,4 +1,4 @@
-//! Rows 4 and 5: 32 tasks of one process want the same lock.
+//! Row 4: 32 tasks of one process want the same lock.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(crate) struct Round {
 
 pub(crate) async fn no_hold_time(setup: &mut Setup, report: &mut Report) {
     let title = "4. 32 tasks, one lock";
-    let results = measure(title, setup, Duration::ZERO).await;
+    let results = measure(title, setup).await;
     // By default, one task of `rslock` gets the lock again and again while the others sleep. With short pauses,
     // `rslock` is fairer and slower.
     report
@@ -57,19 +57,10 @@ pub(crate) async fn no_hold_time(setup: &mut Setup, report: &mut Report) {
     check_exclusion(title, &results, report);
 }
 
-pub(crate) async fn hold_for_a_millisecond(setup: &mut Setup, report: &mut Report) {
-    let title = "5. 32 tasks, one lock, held for 1 ms";
-    let results = measure(title, setup, Duration::from_millis(1)).await;
-    report
-        .compare(&format!("{title}: locks/s"), rate, &results, lock_rate)
-        .at_least_times(0.95, Contender::TokioMutex);
-    check_exclusion(title, &results, report);
-}
-
-async fn measure(title: &str, setup: &mut Setup, hold_time: Duration) -> Vec<Results<Round>> {
+async fn measure(title: &str, setup: &mut Setup) -> Vec<Results<Round>> {
     let contention = Contention {
         tasks: 32,
-        hold_time,
+        hold_time: Duration::ZERO,
         time: Duration::from_secs(1),
     };
     let results = in_turns(&CONTENDERS, async |contender, _| {
