@@ -10,6 +10,7 @@ mod examples_lock;
 mod examples_payments;
 mod examples_quickstart;
 mod harness;
+mod newcomer;
 mod page_code;
 pub(crate) mod pages;
 

@@ -1,7 +1,6 @@
 //! The code of the documentation is compiled, and the table in the README names the arguments of its recipes.
 
 use super::pages::{anchor, pages, read, repository};
-use std::collections::BTreeSet;
 
 /// Pages that print parts of these files. All other pages with Rust are doctests.
 const EXCERPTS: [(&str, &[&str]); 2] = [
@@ -51,48 +50,27 @@ fn the_rust_of_each_page_is_compiled() {
     assert!(count > 20, "only {count} blocks were found");
 }
 
-/// Each `name = value`, without those that the table leaves to its introduction or to the reader.
-fn arguments(list: &str) -> BTreeSet<String> {
-    // In the recipe for cards, the id of a payment includes its customer.
-    let list = list
-        .replace("{payment.id}", "{customer}:{id}")
-        .replace("shop.", "");
-    let mut depth = 0;
-    let arguments = list.split(|character| {
-        depth += i32::from("([".contains(character)) - i32::from(")]".contains(character));
-        character == ',' && depth == 0
-    });
-    let is_listed =
-        |it: &&str| it.contains(" = ") && !it.starts_with("ttl") && !it.starts_with("zone");
-    let arguments = arguments.map(str::trim).filter(is_listed);
-    arguments.map(str::to_owned).collect()
-}
-
 #[test]
-fn each_goal_in_the_readme_has_the_arguments_of_its_recipe() {
+fn each_goal_in_the_readme_has_an_argument_of_its_recipe() {
     let readme = file("README.md");
-    assert!(readme.lines().count() <= 170);
     let rows = readme.lines().skip_while(|it| !it.starts_with("| goal |"));
     let rows: Vec<_> = rows.skip(2).take_while(|it| !it.is_empty()).collect();
-    assert_eq!(rows.len(), 8);
+    assert_eq!(rows.len(), 5);
     for row in rows {
-        let link = row.split(['(', ')']).nth(1).unwrap();
-        let (page, section) = link.split_once('#').unwrap();
+        let (shown, link) = row.split_once("](").unwrap();
+        assert!(shown.len() <= 80, "{row}");
+        let (page, section) = link.trim_end_matches(") |").split_once('#').unwrap();
         let page = file(page);
         let mut sections = page.split("\n##").map(|it| it.trim_start_matches('#'));
         let recipe = sections.find(|it| anchor(it.lines().next().unwrap().trim()) == section);
-        let recipe = recipe.unwrap();
-        let attributes = recipe.split("#[distributed_lock(").skip(1);
-        let attributes = attributes.map(|rest| rest.split_once(")]\n").unwrap().0);
-        let printed: BTreeSet<_> = attributes.flat_map(arguments).collect();
-        let code = row.split('`').skip(1).step_by(2);
-        let listed: BTreeSet<_> = code.flat_map(arguments).collect();
-        assert_eq!(listed, printed, "{link}");
-        if printed.is_empty() {
-            let methods = |text: &str| {
-                ["lead(", ".name(", ".ttl(", ".restart(", ".run("].map(|it| text.contains(it))
-            };
-            assert_eq!([methods(row), methods(recipe)], [[true; 5]; 2], "{link}");
-        }
+        let argument = row.split('`').nth(1).unwrap();
+        assert!(recipe.unwrap().contains(argument), "{row}");
     }
+}
+
+#[test]
+fn the_readme_and_the_first_examples_are_short() {
+    assert!(file("README.md").split_whitespace().count() <= 1200);
+    assert!(file("examples/flash_sale.rs").lines().count() <= 70);
+    assert!(file("examples/periodic.rs").lines().count() <= 30);
 }

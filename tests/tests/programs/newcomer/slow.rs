@@ -1,0 +1,215 @@
+//! Each test compiles a project.
+
+use super::project::{Project, block};
+use crate::programs::pages::{read, repository};
+use futures_util::future::join_all;
+use lock_tests::http::{ask, send};
+use lock_tests::processes::Peer;
+use lock_tests::{DEADLINE, Fleet, Postgres, eventually_async};
+
+/// The project for a section of the README, and the code of that section. The lines of the first program come first.
+fn readme(name: &'static str, heading: &str) -> (Project, String) {
+    let lines = block("README.md", "lock-runtime", "sh") + &block("README.md", heading, "sh");
+    (
+        Project::new(name, &lines),
+        block("README.md", heading, "rust"),
+    )
+}
+
+fn example(name: &'static str, heading: &str) -> Project {
+    let project = Project::new(name, &block("examples/README.md", heading, "sh"));
+    project.build(&read(&repository().join(format!("examples/{name}.rs"))));
+    project
+}
+
+/// Skips other lines. It fails if the process prints nothing for too long.
+async fn line_with(peer: &mut Peer, text: &str) -> String {
+    for _ in 0..100 {
+        let line = peer.line().await;
+        if line.contains(text) {
+            return line;
+        }
+    }
+    panic!("no line contains {text:?}");
+}
+
+#[tokio::test]
+async fn the_first_program_runs_without_a_server_and_with_one() {
+    let (project, source) = readme("first", "lock-runtime");
+    let fleet = Fleet::start(1);
+    let in_production = source.replace("install(LockManager::in_memory())?;", "");
+    let in_production =
+        in_production.replace("LockManager, distributed_lock, install", "distributed_lock");
+    for (source, nodes) in [(source, None), (in_production, Some(fleet.lock_nodes()))] {
+        project.build(&source);
+        let (status, mut lines) = Peer::start(project.command(nodes.as_deref()))
+            .finish()
+            .await;
+        assert!(status.success(), "{lines:?}");
+        lines.sort();
+        assert!(lines[0].contains("`order:1` is busy"), "{lines:?}");
+        assert_eq!(lines[1..], ["Ok(1)"]);
+    }
+}
+
+#[tokio::test]
+async fn the_handler_answers_and_hides_an_outage_behind_503() {
+    let (project, source) = readme("handler", "A handler");
+    project.build(
+        &(source
+            + r#"
+        #[tokio::main]
+        async fn main() {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            println!("{}", listener.local_addr().unwrap());
+            let routes = axum::Router::new().route("/{id}", axum::routing::post(buy));
+            axum::serve(listener, routes).await.unwrap();
+        }"#),
+    );
+    let fleet = Fleet::start(1);
+    let mut service = Peer::start(project.command(Some(&fleet.lock_nodes())));
+    let address = service.line().await;
+    assert_eq!(
+        ask(&address, "POST /7", "").await.body,
+        "product 7 is ordered"
+    );
+    fleet.servers()[0].kill();
+    let refused = ask(&address, "POST /8", "").await;
+    assert_eq!(
+        (refused.status, refused.body.trim()),
+        (503, "not available, try again later")
+    );
+}
+
+#[tokio::test]
+async fn the_job_runs_and_prints_a_wrong_password_and_its_own_error() {
+    let (project, source) = readme("job", "A job");
+    project.build(&source);
+    let mut job = Peer::start(project.command(Some("memory()")));
+    line_with(&mut job, "one replica sends the report").await;
+
+    let fleet = Fleet::start(1);
+    let wrong = format!("redis://shop:wrong@{}", fleet.servers()[0].name());
+    line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
+
+    let failing = source.replacen("    Ok(())", r#"Err(std::io::Error::other("no paper"))"#, 1);
+    project.build(
+        &failing
+            .replace("LockError>", "std::io::Error>")
+            .replace("LockError, ", ""),
+    );
+    line_with(
+        &mut Peer::start(project.command(Some("memory()"))),
+        "no paper",
+    )
+    .await;
+}
+
+/// No other crate of this project turns on the feature `log` of tracing.
+#[tokio::test]
+async fn a_logger_of_the_crate_log_gets_the_errors() {
+    let lines = block("README.md", "lock-runtime", "sh") + "cargo add log";
+    let project = Project::new("logger", &lines);
+    let source = block("README.md", "A job", "rust").replace(
+        "tracing_subscriber::fmt().init();",
+        "log::set_logger(&Print).unwrap(); log::set_max_level(log::LevelFilter::Warn);",
+    );
+    project.build(
+        &(source
+            + r#"
+        struct Print;
+
+        impl log::Log for Print {
+            fn enabled(&self, _: &log::Metadata) -> bool { true }
+
+            fn log(&self, record: &log::Record) { println!("{}", record.args()) }
+            fn flush(&self) {}
+        }"#),
+    );
+    let fleet = Fleet::start(1);
+    let wrong = format!("redis://shop:wrong@{}", fleet.servers()[0].name());
+    line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
+}
+
+#[tokio::test]
+async fn the_payment_is_booked_once() {
+    let (project, source) = readme("payment", "A payment");
+    project.build(
+        &(source
+            + r#"
+        #[tokio::main]
+        async fn main() -> anyhow::Result<()> {
+            let db = sqlx::PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
+            lock_runtime::transaction::create_table(&db).await?;
+            println!("{}", pay(db, 7, "a1".into(), 500).await?);
+            Ok(())
+        }"#),
+    );
+    let postgres = Postgres::start();
+    postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, cents bigint)");
+    for _try in 0..2 {
+        let mut command = project.command(Some("memory()"));
+        command.env("DATABASE_URL", postgres.url());
+        assert_eq!(Peer::start(command).finish().await.1, ["1"]);
+    }
+    assert_eq!(postgres.query("SELECT sum(cents) FROM bookings"), "500");
+}
+
+#[tokio::test]
+async fn the_periodic_job_repeats_without_a_server_and_with_one() {
+    let (project, fleet) = (example("periodic", "A periodic job"), Fleet::start(1));
+    for nodes in [None, Some(fleet.lock_nodes())] {
+        let mut job = Peer::start(project.command(nodes.as_deref()));
+        for _period in 0..2 {
+            line_with(&mut job, "sends the report").await;
+        }
+    }
+    let locks = fleet.patient_manager().await;
+    assert!(
+        locks
+            .inspect("job:report")
+            .await
+            .unwrap()
+            .last_run
+            .is_some()
+    );
+}
+
+async fn flash_sale(project: &Project, nodes: Option<&str>) -> (Peer, String) {
+    let mut command = project.command(nodes);
+    command.env("LISTEN", "127.0.0.1:0");
+    let mut service = Peer::start(command);
+    let line = line_with(&mut service, "curl").await;
+    (service, line.split('/').nth(2).unwrap().to_owned())
+}
+
+#[tokio::test]
+async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
+    let project = example("flash_sale", "A flash sale");
+    let (_service, address) = flash_sale(&project, None).await;
+    let until_page_has = async |line: &str| {
+        eventually_async(DEADLINE, line, || async {
+            ask(&address, "GET /metrics", "").await.body.contains(line)
+        })
+        .await;
+    };
+    let hangs_up = send(&address, "POST /buy/1", "").await;
+    until_page_has(r#"lock_acquisitions_total{name="flash_sale::buy",outcome="acquired"} 1"#).await;
+    drop(hangs_up);
+    until_page_has("orders_total 1\n").await;
+    let rush = join_all((0..20).map(|_| ask(&address, "POST /buy/1", ""))).await;
+    assert!(rush.iter().all(|it| [200, 410, 429].contains(&it.status)));
+    for _ in 0..10 {
+        ask(&address, "POST /buy/1", "").await;
+    }
+    assert_eq!(ask(&address, "POST /buy/1", "").await.status, 410);
+    until_page_has("orders_total 10\n").await;
+
+    let fleet = Fleet::start(1);
+    let (_service, address) = flash_sale(&project, Some(&fleet.lock_nodes())).await;
+    let locks = fleet.patient_manager().await;
+    let _held = locks.lock("product:1").acquire().await.unwrap();
+    assert_eq!(ask(&address, "POST /buy/1", "").await.status, 429);
+    fleet.servers()[0].kill();
+    assert_eq!(ask(&address, "POST /buy/2", "").await.status, 503);
+}
