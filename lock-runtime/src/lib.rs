@@ -152,8 +152,8 @@ pub mod __private {
     pub use ::std::time::Duration;
 
     #[cfg(feature = "remember")]
-    pub use crate::call::outcome::results::results_in;
-    pub use crate::call::outcome::table::table;
+    pub use crate::call::outcome::table::results_in;
+    pub use crate::call::outcome::transaction::transaction_in;
     pub use crate::call::outcome::{Begun, Nodes, Ran};
     pub use crate::call::{
         ErrorText, Guard, GuardedFuture, KeptUntilReleased, Returned, running_lease,

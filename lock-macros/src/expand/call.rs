@@ -79,7 +79,7 @@ impl Call<'_> {
             || quote_spanned!(mixed=> #krate::__private::None),
             |level| quote_spanned!(mixed=> #krate::__private::Some(#krate::transaction::Isolation::#level)),
         );
-        quote_spanned!(mixed=> #krate::__private::table(#database, #isolation))
+        quote_spanned!(mixed=> #krate::__private::transaction_in(#database, #isolation))
     }
 
     /// Returns the answer for the stored value in `__lock_value`.

@@ -9,7 +9,7 @@ use super::listing::{Listing, list, pattern};
 use super::{Clear, clear, inspect_all};
 use crate::database::limits::Limits;
 use crate::database::receipt::Stored;
-use crate::database::{Database, row};
+use crate::database::{Database, locked_row};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::PROBE;
@@ -63,7 +63,7 @@ impl<D: Database> WithDatabase<D> {
     /// It reads the table first. So if it finds a mark and no lock, the function of that mark has ended or has lost its lock.
     async fn look(&self, key: LockKey) -> Result<(Inspection, Option<Stored>), LockError> {
         super::check_key(&self.quorum, &key)?;
-        let stored = row::read(&self.database, self.limits(PATIENCE), &key).await?;
+        let stored = locked_row::read(&self.database, self.limits(PATIENCE), &key).await?;
         let mut lock = inspect_all(&self.quorum, key).await?;
         if let Some(stored) = &stored {
             lock.add(stored);
@@ -79,14 +79,14 @@ impl<D: Database> WithDatabase<D> {
     pub async fn list(&self, start: &str, limit: usize) -> Result<Listing, LockError> {
         pattern(&self.quorum, start)?;
         let (limits, least) = (self.limits(LONGEST_LIST), limit.saturating_add(1));
-        let receipts = row::list(&self.database, limits, start, least).await?;
+        let receipts = locked_row::list(&self.database, limits, start, least).await?;
         let mut listing = list(&self.quorum, start, limit, Some(receipts)).await?;
         // A result in the table ends the doubt of a mark in Redis.
         let may_be_resolved =
             |lock: &&mut Inspection| lock.doubt.is_some() && lock.receipt.is_none();
         for lock in listing.locks.iter_mut().filter(may_be_resolved) {
             if let Some(stored) =
-                row::read(&self.database, self.limits(PATIENCE), &lock.key).await?
+                locked_row::read(&self.database, self.limits(PATIENCE), &lock.key).await?
             {
                 lock.add(&stored);
             }
@@ -97,7 +97,7 @@ impl<D: Database> WithDatabase<D> {
     /// [`LockManager::check`](crate::LockManager::check), and a test of the table and of the permissions of this pool. It changes nothing.
     pub async fn check(&self) -> Report {
         let mut report = check(&self.quorum, self.max_ttl).await;
-        let row = row::lock(&self.database, self.limits(PATIENCE), PROBE.into(), None);
+        let row = locked_row::lock(&self.database, self.limits(PATIENCE), PROBE.into(), None);
         let (severity, summary, impact, fix) = match async { row.await?.may_delete().await }.await {
             Ok(()) => (
                 Severity::Note,
@@ -176,7 +176,8 @@ impl<D: Database> WithDatabase<D> {
             return Err(LockError::invalid_call(&key, reason));
         }
         if let Some(seen) = &seen {
-            let row = row::lock(&self.database, self.limits(PATIENCE), key.clone(), None).await?;
+            let row =
+                locked_row::lock(&self.database, self.limits(PATIENCE), key.clone(), None).await?;
             if row
                 .found
                 .as_ref()

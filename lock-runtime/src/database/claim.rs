@@ -1,9 +1,9 @@
 //! From a granted lock to an open transaction, or to the proof that the work is done.
 
+use super::claimed_rows::{Rows, sweep};
 use super::failure::{Step, explain};
 use super::limits::{Limits, answered};
 use super::receipt::{self, Done, Stored};
-use super::rows::{Rows, sweep};
 use super::tries::{Opening, open};
 use super::{Database, DatabaseError, Dialect, Isolation, Session};
 use crate::error::LockError;

@@ -1,8 +1,8 @@
 //! Ends the transaction of a body: checks the claim, writes the receipt, and commits.
 
+use super::claimed_rows::{NotOurs, Rows};
 use super::failure::{Cause, FIX_SETTINGS, Step, explain, refused};
 use super::limits::{Limits, answered};
-use super::rows::{NotOurs, Rows};
 use super::{DatabaseError, Session, receipt};
 use crate::error::LockError;
 use crate::lease::LeaseInner;

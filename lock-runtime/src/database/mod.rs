@@ -1,6 +1,7 @@
 //! The SQL and the drivers of [transactions](crate::transaction). This file says what a driver has to do.
 
 pub(crate) mod claim;
+pub(crate) mod claimed_rows;
 pub(crate) mod commit;
 #[cfg(any(
     feature = "diesel-async-010",
@@ -12,11 +13,10 @@ pub(crate) mod drivers;
 pub(crate) mod failure;
 pub(crate) mod given;
 pub(crate) mod limits;
+pub(crate) mod locked_row;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
-pub(crate) mod row;
-pub(crate) mod rows;
 mod statements;
 pub(crate) mod table;
 mod tries;

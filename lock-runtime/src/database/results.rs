@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 
 use super::Database;
 use super::limits::{Limits, pause};
+use super::locked_row::{self, Row};
 use super::receipt::{self, Done, Mark, Receipt};
-use super::row::{self, Row};
 use crate::error::LockError;
 use crate::lease::{LeaseInner, MarkTable};
 use crate::node::Content;
@@ -34,7 +34,7 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 const TAKES_BACK_FOR: Duration = Duration::from_secs(3600);
 
 /// The row of one call.
-pub(crate) struct Results<D> {
+pub(crate) struct ResultRow<D> {
     database: D,
     quorum: Arc<Quorum>,
     options: LockOptions,
@@ -51,7 +51,7 @@ enum Has {
     Result(Content),
 }
 
-impl<D: Database + Send + 'static> Results<D> {
+impl<D: Database + Send + 'static> ResultRow<D> {
     pub(crate) fn new(database: D, lease: &LeaseInner) -> Self {
         Self {
             database,
@@ -71,7 +71,8 @@ impl<D: Database + Send + 'static> Results<D> {
         limits: Limits<'a>,
         sweeps: Option<&'static str>,
     ) -> Result<(Row<'a, D::Session>, Has), LockError> {
-        let row = row::lock(&self.database, limits, self.options.first_key(), sweeps).await?;
+        let row =
+            locked_row::lock(&self.database, limits, self.options.first_key(), sweeps).await?;
         let has = match row.found.as_ref().map(receipt::Stored::read) {
             None => Has::Nothing,
             Some(Some(Receipt::Mark(mark))) => Has::Mark(mark),
@@ -215,7 +216,7 @@ impl<D: Database + Send + 'static> Results<D> {
     }
 }
 
-impl<D: Database + Send + 'static> MarkTable for Results<D> {
+impl<D: Database + Send + 'static> MarkTable for ResultRow<D> {
     fn mark(self: Arc<Self>, lease: &LeaseInner) -> BoxFuture<'_, Result<(), LockError>> {
         Box::pin(async move {
             let mut pending = Pending(Some(Arc::clone(&self)));
@@ -251,11 +252,11 @@ impl<D: Database + Send + 'static> MarkTable for Results<D> {
 }
 
 /// Takes the mark back if the point of no return is cancelled.
-struct Pending<D: Database + Send + 'static>(Option<Arc<Results<D>>>);
+struct Pending<D: Database + Send + 'static>(Option<Arc<ResultRow<D>>>);
 
 impl<D: Database + Send + 'static> Drop for Pending<D> {
     fn drop(&mut self) {
-        drop(self.0.take().map(Results::start_take_back));
+        drop(self.0.take().map(ResultRow::start_take_back));
     }
 }
 

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::Finish;
 use crate::call::fallback::JobResult;
 use crate::call::outcome::codec::{Storable, fingerprint};
-use crate::call::outcome::results::results_in;
+use crate::call::outcome::table::results_in;
 use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
 use crate::call::{Guard, running_lease};
 use crate::database::SharedDatabase;

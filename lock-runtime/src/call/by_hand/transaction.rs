@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::Finish;
 use crate::call::fallback::JobResult;
-use crate::call::outcome::table::{Lent, Transaction, table};
+use crate::call::outcome::transaction::{Lent, Transaction, transaction_in};
 use crate::call::outcome::{Begun, Ran, Stores};
 use crate::call::{Guard, running_lease};
 use crate::database::{Database, Isolation, Session};
@@ -86,7 +86,7 @@ macro_rules! without_result {
                 E: Send + 'static,
             {
                 let mut guard = Guard::new(self.request);
-                let Begun::Open(open) = guard.begin(table(&self.database, self.isolation), &()).await?;
+                let Begun::Open(open) = guard.begin(transaction_in(&self.database, self.isolation), &()).await?;
                 Ran::output(run(guard, open, body, ()).await)
             }
         }
@@ -119,7 +119,7 @@ impl<D: Database, C> TransactionRequest<D, super::remember::Remember<C>> {
         use crate::call::outcome::codec::Storable;
 
         let (mut guard, codec) = (Guard::new(self.request), Result::<T, E>::codec());
-        let outcome = table(&self.database, self.isolation);
+        let outcome = transaction_in(&self.database, self.isolation);
         let open = match guard.begin(outcome, &codec).await? {
             Begun::Replayed(value) => return Ok(Ok(Remembered::replayed(value))),
             Begun::Open(open) => open,

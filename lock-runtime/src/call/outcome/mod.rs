@@ -6,7 +6,7 @@
 //! | job | the nodes look for its record | a record that the release leaves |
 //! | `remember` | the nodes look for its result | a result that the release leaves |
 //! | `remember` with `database` | the nodes look, and then the table | a result in the table |
-//! | `transaction` | the nodes look, and then the [table] | a commit with its receipt |
+//! | `transaction` | the nodes look, and then the table | a [commit](transaction) with its receipt |
 
 #![allow(
     private_interfaces,
@@ -18,8 +18,8 @@
 #[cfg(feature = "remember")]
 pub(crate) mod codec;
 #[cfg(feature = "remember")]
-pub(crate) mod results;
 pub(crate) mod table;
+pub(crate) mod transaction;
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,140 +1,79 @@
-//! The outcome of `transaction`: the table says whether the work is done, and a success is a commit with its receipt.
+//! The outcome of `database` without `transaction`: the result and the mark are in the table, and the body has no connection.
 
-use std::pin::pin;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
-use futures_util::future::{Either, select};
-use tokio::sync::oneshot;
-
-use super::{Json, NotRun, Outcome, Store, Success};
-use crate::database::claim::{Claimed, claim};
-use crate::database::commit::{commit, roll_back};
-use crate::database::failure::refused;
-use crate::database::receipt::{self, Done};
-use crate::database::rows::Rows;
-use crate::database::{Database, Isolation, Session};
-use crate::error::LockError;
+use super::transaction::while_held;
+use super::{Json, NotRun, Outcome, Store, Success, log_missing_value};
+use crate::database::results::ResultRow;
+use crate::database::{Database, SharedDatabase};
+use crate::error::{LockError, Redacted};
 use crate::lease::LeaseInner;
 use crate::options::Storage;
-use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
+use crate::telemetry::{CALL_LINES, ResultOutcome};
 
-/// The arguments `database` and `isolation`.
+/// The argument `database`.
 #[derive(Debug)]
-pub struct Table<'a, D>(&'a D, Option<Isolation>);
+pub struct ResultsIn<D>(D);
 
-/// The outcome of a call with this database.
-pub fn table<D: Database>(database: &D, isolation: Option<Isolation>) -> Table<'_, D> {
-    Table(database, isolation)
+/// The outcome of a call whose result is in this database.
+pub fn results_in<D: SharedDatabase>(database: &D) -> ResultsIn<D::Shared> {
+    ResultsIn(database.share())
 }
 
-impl<D: Database> Outcome for Table<'_, D> {
-    const STORAGE: Storage = Storage::Transaction;
+/// The row of a call that has no result yet.
+#[expect(missing_debug_implementations, reason = "it has no name outside")]
+pub struct OpenRow<D>(Arc<ResultRow<D>>);
 
-    type Open = (Transaction<D::Session>, Lent<D::Session>);
+impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
+    const STORAGE: Storage = Storage::Table;
+
+    type Open = (OpenRow<D>, ());
 
     fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
-        let (name, key) = (lease.options.name, lease.options.first_key());
-        warn_of_missing_receipt(lease);
         // A call that waits for its lock needs no room for this.
         Box::pin(async move {
-            let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
-            let is_busy = claimed.as_ref().is_err_and(LockError::is_busy);
-            lease.found_rows_busy.store(is_busy, Ordering::Release);
-            match claimed.map_err(NotRun::Error)? {
-                Claimed::Open(open, rows) => {
-                    lease.holds_rows();
-                    let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
-                    Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
-                }
-                Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
-                Claimed::Done(Done::Run(run)) => {
-                    if let Some(left_out) = CALL_LINES.may_log(name, "receipt") {
-                        tracing::warn!(
-                            name,
-                            left_out,
-                            "job skipped: Redis has no record of its run, but the database has a receipt"
-                        );
-                    }
-                    Err(NotRun::Error(LockError::already_done(&key, run)))
-                }
+            let row = Arc::new(ResultRow::new(self.0, lease));
+            let found = while_held(lease, row.look()).await;
+            if let Some(result) = found.map_err(NotRun::Error)? {
+                return Err(NotRun::Stored(result.into()));
             }
+            lease.keep_marks_in(row.clone());
+            Ok((OpenRow(row), ()))
         })
     }
 }
 
-/// Runs a step before the body, unless the lease ends first.
-pub(super) async fn while_held<T>(
-    lease: &LeaseInner,
-    step: impl Future<Output = Result<T, LockError>>,
-) -> Result<T, LockError> {
-    match select(pin!(step), pin!(lease.ended())).await {
-        Either::Left((found, _)) => found,
-        Either::Right((end, _)) => Err(lease.unused_error(end)),
-    }
-}
-
-/// An open transaction. If it is dropped, its session rolls back.
-#[derive(Debug)]
-pub struct Transaction<S> {
-    rows: Box<Rows>,
-    session: oneshot::Receiver<S>,
-}
-
-/// The session, while the function has it. Dropping this returns it to the transaction.
-#[derive(Debug)]
-pub struct Lent<S>(Option<(S, oneshot::Sender<S>)>);
-
-impl<S: Session> Lent<S> {
-    pub fn connection(&mut self) -> &mut S::Connection {
-        match &mut self.0 {
-            Some((session, _)) => session.connection(),
-            None => unreachable!("only `drop` takes the session"),
-        }
-    }
-}
-
-impl<S> Drop for Lent<S> {
-    fn drop(&mut self) {
-        if let Some((session, transaction)) = self.0.take() {
-            drop(transaction.send(session));
-        }
-    }
-}
-
-impl<S: Session> Store for Transaction<S> {
+impl<D: Database + Send + 'static> Store for OpenRow<D> {
     const COMMITS: bool = true;
 
-    /// The result is only in the table, so the nodes get none.
-    async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
-        let Ok(mut session) = self.session.try_recv() else {
-            let key = lease.options.first_key();
-            return Err(refused(key, "the function has kept its connection"));
+    /// The work is done in any case, so a failure is only logged and counted.
+    async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
+        log_missing_value(lease, json.as_ref());
+        let json = json.unwrap_or_else(|| Err("it has no value".into()));
+        let (outcome, success, reason) = match self.0.store(&json).await {
+            Ok(None) if json.is_ok() => (ResultOutcome::Fresh, Success::Committed, None),
+            Ok(None) => (ResultOutcome::WithoutValue, Success::Committed, None),
+            Ok(Some(first)) => {
+                let reason = "another run has stored its result first".to_owned();
+                let success = Success::Superseded(first);
+                (ResultOutcome::Superseded, success, Some(reason))
+            }
+            Err(error) => {
+                lease.quorum.counters.results_unconfirmed.add();
+                let reason = format!("the function may run again: {}", Redacted(&error));
+                let success = Success::Unconfirmed;
+                (ResultOutcome::Unconfirmed, success, Some(reason))
+            }
         };
-        commit(&mut session, &self.rows, lease, json).await?;
-        lease.metrics.result(ResultOutcome::Fresh);
-        Ok(Success::Committed)
-    }
-
-    async fn undo(mut self, lease: &LeaseInner) {
-        if let Ok(mut session) = self.session.try_recv() {
-            roll_back(lease, &mut session).await;
+        lease.metrics.result(outcome);
+        let name = lease.options.name;
+        if let Some(reason) = reason
+            && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
+        {
+            tracing::error!(name, reason, left_out, "result not stored");
         }
+        Ok(success)
     }
-}
 
-fn warn_of_missing_receipt(lease: &LeaseInner) {
-    let options = &lease.options;
-    let all = lease.chain().skip(1).map(|lease| &lease.options);
-    // A function with its result in the table books its work like this.
-    let mut all = all.filter(|outer| outer.storage != Storage::Table);
-    if !receipt::is_written(options)
-        && let Some(outer) = all.find(|outer| outer.remember.is_some() || outer.is_job())
-        && SETTING_LINES.may_log(options.name, "no receipt").is_some()
-    {
-        tracing::warn!(
-            name = options.name,
-            outer = outer.name,
-            "a transaction runs inside a job or a function with remember, which gets no receipt and may repeat it; move `transaction` there"
-        );
-    }
+    async fn undo(self, _: &LeaseInner) {}
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::claimed_rows::sweep;
 use super::failure::{Step, explain, refused};
 use super::limits::{Limits, answered};
 use super::receipt::{Stored, number};
-use super::rows::sweep;
 use super::statements::{DELETE_NOTHING, Receipts};
 use super::tries::{Opening, open};
 use super::{Database, DatabaseError, Session};

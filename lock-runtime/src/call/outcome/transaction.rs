@@ -1,0 +1,143 @@
+//! The outcome of `transaction`: the table says whether the work is done, and a success is a commit with its receipt.
+
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::{Either, select};
+use tokio::sync::oneshot;
+
+use super::{Json, NotRun, Outcome, Store, Success};
+use crate::database::claim::{Claimed, claim};
+use crate::database::claimed_rows::Rows;
+use crate::database::commit::{commit, roll_back};
+use crate::database::failure::refused;
+use crate::database::receipt::{self, Done};
+use crate::database::{Database, Isolation, Session};
+use crate::error::LockError;
+use crate::lease::LeaseInner;
+use crate::options::Storage;
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
+
+/// The arguments `database` and `isolation`.
+#[derive(Debug)]
+pub struct TransactionIn<'a, D>(&'a D, Option<Isolation>);
+
+/// The outcome of a call with this database.
+pub fn transaction_in<D: Database>(
+    database: &D,
+    isolation: Option<Isolation>,
+) -> TransactionIn<'_, D> {
+    TransactionIn(database, isolation)
+}
+
+impl<D: Database> Outcome for TransactionIn<'_, D> {
+    const STORAGE: Storage = Storage::Transaction;
+
+    type Open = (Transaction<D::Session>, Lent<D::Session>);
+
+    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+        let (name, key) = (lease.options.name, lease.options.first_key());
+        warn_of_missing_receipt(lease);
+        // A call that waits for its lock needs no room for this.
+        Box::pin(async move {
+            let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
+            let is_busy = claimed.as_ref().is_err_and(LockError::is_busy);
+            lease.found_rows_busy.store(is_busy, Ordering::Release);
+            match claimed.map_err(NotRun::Error)? {
+                Claimed::Open(open, rows) => {
+                    lease.holds_rows();
+                    let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
+                    Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
+                }
+                Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
+                Claimed::Done(Done::Run(run)) => {
+                    if let Some(left_out) = CALL_LINES.may_log(name, "receipt") {
+                        tracing::warn!(
+                            name,
+                            left_out,
+                            "job skipped: Redis has no record of its run, but the database has a receipt"
+                        );
+                    }
+                    Err(NotRun::Error(LockError::already_done(&key, run)))
+                }
+            }
+        })
+    }
+}
+
+/// Runs a step before the body, unless the lease ends first.
+pub(super) async fn while_held<T>(
+    lease: &LeaseInner,
+    step: impl Future<Output = Result<T, LockError>>,
+) -> Result<T, LockError> {
+    match select(pin!(step), pin!(lease.ended())).await {
+        Either::Left((found, _)) => found,
+        Either::Right((end, _)) => Err(lease.unused_error(end)),
+    }
+}
+
+/// An open transaction. If it is dropped, its session rolls back.
+#[derive(Debug)]
+pub struct Transaction<S> {
+    rows: Box<Rows>,
+    session: oneshot::Receiver<S>,
+}
+
+/// The session, while the function has it. Dropping this returns it to the transaction.
+#[derive(Debug)]
+pub struct Lent<S>(Option<(S, oneshot::Sender<S>)>);
+
+impl<S: Session> Lent<S> {
+    pub fn connection(&mut self) -> &mut S::Connection {
+        match &mut self.0 {
+            Some((session, _)) => session.connection(),
+            None => unreachable!("only `drop` takes the session"),
+        }
+    }
+}
+
+impl<S> Drop for Lent<S> {
+    fn drop(&mut self) {
+        if let Some((session, transaction)) = self.0.take() {
+            drop(transaction.send(session));
+        }
+    }
+}
+
+impl<S: Session> Store for Transaction<S> {
+    const COMMITS: bool = true;
+
+    /// The result is only in the table, so the nodes get none.
+    async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
+        let Ok(mut session) = self.session.try_recv() else {
+            let key = lease.options.first_key();
+            return Err(refused(key, "the function has kept its connection"));
+        };
+        commit(&mut session, &self.rows, lease, json).await?;
+        lease.metrics.result(ResultOutcome::Fresh);
+        Ok(Success::Committed)
+    }
+
+    async fn undo(mut self, lease: &LeaseInner) {
+        if let Ok(mut session) = self.session.try_recv() {
+            roll_back(lease, &mut session).await;
+        }
+    }
+}
+
+fn warn_of_missing_receipt(lease: &LeaseInner) {
+    let options = &lease.options;
+    let all = lease.chain().skip(1).map(|lease| &lease.options);
+    // A function with its result in the table books its work like this.
+    let mut all = all.filter(|outer| outer.storage != Storage::Table);
+    if !receipt::is_written(options)
+        && let Some(outer) = all.find(|outer| outer.remember.is_some() || outer.is_job())
+        && SETTING_LINES.may_log(options.name, "no receipt").is_some()
+    {
+        tracing::warn!(
+            name = options.name,
+            outer = outer.name,
+            "a transaction runs inside a job or a function with remember, which gets no receipt and may repeat it; move `transaction` there"
+        );
+    }
+}
