@@ -8,9 +8,9 @@ use futures_util::future::{Either, select};
 use tokio::time::timeout;
 
 use super::long_wait::LONG;
-use super::{Grants, Wish};
+use super::{Grants, WaitingCaller};
 use crate::error::LockError;
-use crate::lease::{LeaseInner, TransactionTurn, current};
+use crate::lease::{LeaseInner, TransactionSlot, current};
 use crate::local_queue::{Until, handover};
 use crate::options::{Body, LockOptions};
 use crate::quorum::NotAcquired;
@@ -45,13 +45,13 @@ impl Enclosed {
     }
 }
 
-impl Wish<'_> {
+impl WaitingCaller<'_> {
     /// Returns the turn too, unless another attribute of the function keeps it.
     pub(super) async fn in_turn(
         mut self,
         enclosed: Enclosed,
         attempts: &mut u32,
-    ) -> Result<(Grants, Option<TransactionTurn>), NotAcquired> {
+    ) -> Result<(Grants, Option<TransactionSlot>), NotAcquired> {
         let (function, runtime) = (enclosed.function(), &self.acquirer.quorum.runtime);
         let shared = enclosed.shared().unwrap_or(&enclosed.0);
         let mut kept = function.and_then(|function| function.replace_turn(None));
@@ -96,7 +96,7 @@ impl Wish<'_> {
         &self,
         shared: &LeaseInner,
         has_lock: bool,
-    ) -> Result<TransactionTurn, LockError> {
+    ) -> Result<TransactionSlot, LockError> {
         let options = self.options;
         let (turns, patience, outer) = (shared.turns(), options.patience(), shared.options.name);
         let refused = pin!(self.acquirer.quorum.lifecycle.refuses(options.origin));

@@ -6,19 +6,19 @@ use tokio::time::timeout_at;
 
 use super::release_watch::ReleaseWatch;
 use super::wait::{Asking, Attempted};
-use super::{Grants, Wish};
+use super::{Grants, WaitingCaller};
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
 use crate::local_queue::{NextTurn, Turn, handover};
 use crate::node::Remaining;
-use crate::quorum::{Grant, NotAcquired, Strategy, Wanted, longest_attempt};
+use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, longest_attempt};
 
 /// After a busy call, so many calls ask for the remaining time together with the lock. That saves a busy call its second round
 /// trip, and costs the others one more command.
 const EXPECT_BUSY: u8 = 64;
 
 pub(super) struct Locks<'a> {
-    wish: Wish<'a>,
+    caller: WaitingCaller<'a>,
     /// While a call with several keys pauses, it has only the first ones, or none.
     turns: PerKey<Turn>,
     is_first: bool,
@@ -30,10 +30,10 @@ impl Asking for Locks<'_> {
     type Held = Grants;
 
     async fn queue(&mut self) -> Result<(), NotAcquired> {
-        if self.turns.len() < self.wish.options.keys.len() {
+        if self.turns.len() < self.caller.options.keys.len() {
             let kept = self.turns.drain(..);
             let kept = kept.map(|turn| NextTurn { grant: None, turn }).collect();
-            let next = Box::pin(self.wish.wait_for_turns(kept)).await?;
+            let next = Box::pin(self.caller.wait_for_turns(kept)).await?;
             self.turns = next.into_iter().map(|next| next.turn).collect();
         }
         Ok(())
@@ -45,7 +45,7 @@ impl Asking for Locks<'_> {
         is_last: bool,
         count: &mut u32,
     ) -> Result<Attempted<Grants>, NotAcquired> {
-        let (acquirer, options) = (self.wish.acquirer, self.wish.options);
+        let (acquirer, options) = (self.caller.acquirer, self.caller.options);
         if std::mem::take(&mut self.is_first) {
             let others = &acquirer.quorum.other_processes;
             watch.others_ask = self.turns.iter().any(|turn| others.wait_for(turn.key()));
@@ -65,7 +65,7 @@ impl Asking for Locks<'_> {
             self.remaining = counted.is_ok().then(Remaining::default);
         }
         let grants = if options.redis_is_optional {
-            Box::pin(self.wish.even_in_outage(self.acquire_all(strategy))).await
+            Box::pin(self.caller.even_in_outage(self.acquire_all(strategy))).await
         } else {
             self.acquire_all(strategy).await
         };
@@ -110,9 +110,9 @@ impl Asking for Locks<'_> {
 }
 
 impl<'a> Locks<'a> {
-    pub(super) fn new(wish: Wish<'a>, turns: PerKey<Turn>) -> Self {
+    pub(super) fn new(caller: WaitingCaller<'a>, turns: PerKey<Turn>) -> Self {
         Self {
-            wish,
+            caller,
             turns,
             is_first: true,
             remaining: None,
@@ -126,10 +126,10 @@ impl<'a> Locks<'a> {
     fn keep_place(&mut self, error: &LockError) {
         let is_busy = |turn: &Turn| error.is_busy() && Some(turn.key().as_str()) == error.key();
         let busy = self.turns.iter().position(is_busy);
-        let busy = busy.filter(|busy| *busy == 0 || self.wish.options.remember.is_some());
+        let busy = busy.filter(|busy| *busy == 0 || self.caller.options.remember.is_some());
         self.turns.truncate(busy.map_or(0, |busy| busy + 1));
         if let Some((busy, earlier)) = self.turns.split_last() {
-            let now = self.wish.acquirer.quorum.runtime.now();
+            let now = self.caller.acquirer.quorum.runtime.now();
             for turn in earlier {
                 turn.record_wait(Some(busy.key()), now);
             }
@@ -138,8 +138,8 @@ impl<'a> Locks<'a> {
 
     /// Whether the attempt has waited long for its place. A last attempt would wait as long again.
     fn is_far_too_late(&self) -> bool {
-        let attempt = longest_attempt(self.wish.acquirer.quorum.node_timeout);
-        self.wish
+        let attempt = longest_attempt(self.caller.acquirer.quorum.node_timeout);
+        self.caller
             .deadline()
             .is_some_and(|deadline| deadline.elapsed() > attempt)
     }
@@ -147,23 +147,23 @@ impl<'a> Locks<'a> {
     /// Acquires the locks in their order. If one fails, the others are released.
     async fn acquire_all(&self, strategy: Strategy) -> Result<PerKey<Grant>, NotAcquired> {
         let turns = &*self.turns;
-        let ttl = self.wish.options.ttl;
+        let ttl = self.caller.options.ttl;
         let mut grants = PerKey::with_capacity(turns.len());
         for turn in turns {
             let tokens = match turns {
-                _ if !self.wish.options.needs_token() => 0,
-                [turn] if self.wish.options.remember.is_none() => {
+                _ if !self.caller.options.needs_token() => 0,
+                [turn] if self.caller.options.remember.is_none() => {
                     handover::tokens(ttl, turn.next_needs())
                 }
                 _ => 1,
             };
-            let quorum = &self.wish.acquirer.quorum;
-            let wanted = Wanted {
+            let quorum = &self.caller.acquirer.quorum;
+            let wanted = LockAttempt {
                 tokens,
-                lookup: self.wish.options.lookup_at(turn.key()),
-                origin: self.wish.options.origin,
+                lookup: self.caller.options.lookup_at(turn.key()),
+                origin: self.caller.options.origin,
                 remaining: self.remaining.clone(),
-                ..Wanted::new(turn.key(), ttl)
+                ..LockAttempt::new(turn.key(), ttl)
             };
             grants.push(quorum.acquire(&wanted, strategy).await?);
         }
@@ -177,7 +177,7 @@ impl<'a> Locks<'a> {
 
     /// Finds out when the holder loses the lock, and watches the lock if the call waits for it.
     async fn learn_holder(&self, watch: &mut ReleaseWatch, error: &mut LockError, is_last: bool) {
-        let quorum = &self.wish.acquirer.quorum;
+        let quorum = &self.caller.acquirer.quorum;
         let LockError::Busy {
             key,
             retry_after,
@@ -193,7 +193,7 @@ impl<'a> Locks<'a> {
                 *retry_after = left;
                 return;
             }
-            self.wish.acquirer.expect_busy.store(EXPECT_BUSY, Relaxed);
+            self.caller.acquirer.expect_busy.store(EXPECT_BUSY, Relaxed);
             let known = match self.remaining.as_ref().and_then(|asked| asked.get()) {
                 Some(remaining) => Some(*remaining),
                 None => quorum
@@ -208,7 +208,7 @@ impl<'a> Locks<'a> {
             return;
         }
         let had_votes = votes.iter().any(|vote| vote.vote == Vote::Granted);
-        let deadline = self.wish.deadline();
+        let deadline = self.caller.deadline();
         let watching = watch.start(quorum, key, had_votes);
         match deadline {
             Some(deadline) => drop(timeout_at(deadline, watching).await),

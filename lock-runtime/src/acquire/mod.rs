@@ -26,7 +26,7 @@ use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
 use crate::local_queue::{LocalQueue, NextTurn, PermitSets, Turn, Until, handover};
 use crate::options::LockOptions;
-use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted, longest_attempt};
+use crate::quorum::{Grant, LockAttempt, NotAcquired, Quorum, Strategy, longest_attempt};
 use crate::telemetry::CallMetrics;
 
 use in_turn::Enclosed;
@@ -88,15 +88,15 @@ impl Acquirer {
                 end => end.map_or(Until::Forever, Until::Deadline),
             };
             let acquired = {
-                let wish = Wish {
+                let caller = WaitingCaller {
                     acquirer: self,
                     options: &options,
                     metrics,
                     until,
                 };
                 let work = pin!(match Enclosed::of(&options) {
-                    Some(enclosed) => Either::Left(Box::pin(wish.in_turn(enclosed, attempts))),
-                    None => Either::Right(wish.acquire(attempts).map_ok(|grants| (grants, None))),
+                    Some(enclosed) => Either::Left(Box::pin(caller.in_turn(enclosed, attempts))),
+                    None => Either::Right(caller.acquire(attempts).map_ok(|grants| (grants, None))),
                 });
                 let runtime = &self.quorum.runtime;
                 long_wait::logged(pin!(runtime.run(work)), runtime, &options, until, started).await
@@ -163,17 +163,17 @@ impl Acquirer {
 
 /// A call that asks for its lock.
 #[derive(Clone, Copy)]
-struct Wish<'a> {
+struct WaitingCaller<'a> {
     acquirer: &'a Acquirer,
     options: &'a LockOptions,
     metrics: &'a CallMetrics,
     until: Until,
 }
 
-impl Wish<'_> {
+impl WaitingCaller<'_> {
     #[expect(
         clippy::manual_async_fn,
-        reason = "an `async fn` would keep the wish twice"
+        reason = "an `async fn` would keep the caller twice"
     )]
     fn acquire(self, attempts: &mut u32) -> impl Future<Output = Result<Grants, NotAcquired>> {
         async move {
@@ -273,11 +273,11 @@ impl Wish<'_> {
     /// Asks the nodes once, as another process would. Only a stored result ends the call.
     async fn look_for_result(&self) -> Result<(), NotAcquired> {
         let (quorum, options) = (&self.acquirer.quorum, self.options);
-        let wanted = Wanted {
+        let wanted = LockAttempt {
             tokens: options.needs_token().into(),
             lookup: options.lookup(),
             origin: options.origin,
-            ..Wanted::new(&options.first_key(), options.ttl)
+            ..LockAttempt::new(&options.first_key(), options.ttl)
         };
         match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
             Err(done @ NotAcquired::Done(_)) => Err(done),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::Wish;
+use super::WaitingCaller;
 use crate::error::{LockError, Redacted};
 use crate::key::PerKey;
 use crate::quorum::{Grant, NotAcquired, Quorum};
@@ -60,7 +60,7 @@ async fn probe(state: Arc<Mutex<Option<Known>>>, quorum: Arc<Quorum>) {
     }
 }
 
-impl Wish<'_> {
+impl WaitingCaller<'_> {
     /// The grants of an attempt. If the nodes fail, they are grants that no node knows of.
     pub(super) async fn even_in_outage(
         &self,

@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep};
 
 use super::release_watch::{ReleaseWatch, new_waiter};
 use super::wait::{Asking, Attempted, until_held};
-use super::{Wish, long_wait, new_queue};
+use super::{WaitingCaller, long_wait, new_queue};
 use crate::error::LockError;
 use crate::local_queue::{PermitSet, Turn};
 use crate::node::{PermitKeys, WaiterId};
-use crate::quorum::{Grant, NotAcquired, Strategy, Vacancies, Wanted};
+use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, Vacancies};
 
 /// How often other processes may take a free permit first, before the lock counts as busy.
 const MOST_RACES: usize = 32;
@@ -33,7 +33,7 @@ const AFTER_THE_NEXT: Duration = Duration::from_millis(1);
 
 type Held = (Turn, Grant);
 
-impl Wish<'_> {
+impl WaitingCaller<'_> {
     pub(super) async fn permit(self, permits: u16, count: &mut u32) -> Result<Held, NotAcquired> {
         let (key, quorum) = (self.options.first_key(), &self.acquirer.quorum);
         let origin = self.options.origin;
@@ -43,7 +43,7 @@ impl Wish<'_> {
             let mut number = None;
             let first = self.first_in(&caller.0, &mut number).await?;
             let search = Search {
-                wish: self,
+                caller: self,
                 set: &caller.0,
                 permits,
                 keys: PermitKeys::of(key.prefixed(&quorum.prefix)),
@@ -83,7 +83,7 @@ impl Wish<'_> {
 
 /// The work of the first caller in the queue.
 struct Search<'a> {
-    wish: Wish<'a>,
+    caller: WaitingCaller<'a>,
     set: &'a Arc<PermitSet>,
     permits: u16,
     keys: PermitKeys,
@@ -106,7 +106,7 @@ impl Asking for Search<'_> {
 
     async fn queue(&mut self) -> Result<(), NotAcquired> {
         if self.first.is_none() {
-            self.first = Some(self.wish.first_in(self.set, &mut self.number).await?);
+            self.first = Some(self.caller.first_in(self.set, &mut self.number).await?);
             self.may_leave = false;
         }
         Ok(())
@@ -170,19 +170,23 @@ impl Asking for Search<'_> {
 
 impl Search<'_> {
     fn take_offer(&self) -> Option<Held> {
-        let now = self.wish.acquirer.quorum.runtime.now();
-        let held = self
-            .set
-            .take_offer(self.wish.options.needs(&self.wish.options.first_key()), now)?;
-        self.wish.count_handover();
+        let now = self.caller.acquirer.quorum.runtime.now();
+        let held = self.set.take_offer(
+            self.caller.options.needs(&self.caller.options.first_key()),
+            now,
+        )?;
+        self.caller.count_handover();
         Some(held)
     }
 
     async fn search(&mut self) -> Result<Held, LockError> {
-        let (quorum, key) = (&self.wish.acquirer.quorum, self.wish.options.first_key());
-        let mut wanted = Wanted {
-            origin: self.wish.options.origin,
-            ..Wanted::new(&key, self.wish.options.ttl)
+        let (quorum, key) = (
+            &self.caller.acquirer.quorum,
+            self.caller.options.first_key(),
+        );
+        let mut wanted = LockAttempt {
+            origin: self.caller.options.origin,
+            ..LockAttempt::new(&key, self.caller.options.ttl)
         };
         let others_wait = self.first.as_ref().and_then(Turn::next_needs).is_some();
         let mut earlier = quorum.background.on_its_way(&key);
@@ -222,8 +226,8 @@ impl Search<'_> {
         }
     }
 
-    async fn survey(&mut self, wanted: &Wanted) -> Result<Vacancies, LockError> {
-        let quorum = &self.wish.acquirer.quorum;
+    async fn survey(&mut self, wanted: &LockAttempt) -> Result<Vacancies, LockError> {
+        let quorum = &self.caller.acquirer.quorum;
         let keys = (0..self.permits)
             .map(|index| self.keys.key(index))
             .collect();

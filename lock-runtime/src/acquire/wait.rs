@@ -7,7 +7,7 @@ use futures_util::future::{Either, join, select};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use super::Wish;
+use super::WaitingCaller;
 use super::release_watch::ReleaseWatch;
 use crate::error::LockError;
 use crate::quorum::NotAcquired;
@@ -44,14 +44,14 @@ pub(super) trait Asking {
 
 /// `count`: how often the nodes were asked.
 pub(super) async fn until_held<A: Asking>(
-    wish: Wish<'_>,
+    caller: WaitingCaller<'_>,
     mut asking: A,
     count: &mut u32,
 ) -> Result<A::Held, NotAcquired> {
     let mut watch = ReleaseWatch::default();
     loop {
         asking.queue().await?;
-        let is_last = wish.deadline().is_some_and(|at| at <= Instant::now());
+        let is_last = caller.deadline().is_some_and(|at| at <= Instant::now());
         match asking.attempt(&mut watch, is_last, count).await? {
             Attempted::Held(held) => return Ok(held),
             Attempted::Failed(error) if is_last => return Err(error.into()),
@@ -59,20 +59,20 @@ pub(super) async fn until_held<A: Asking>(
             Attempted::Again => continue,
         }
         // Boxed, because most calls never pause.
-        Box::pin(pause(wish, &asking, &mut watch)).await?;
+        Box::pin(pause(caller, &asking, &mut watch)).await?;
     }
 }
 
 /// Yields even if its time is over already. Otherwise, attempts that fail at once would block the thread of the caller.
 async fn pause(
-    wish: Wish<'_>,
+    caller: WaitingCaller<'_>,
     asking: &impl Asking,
     watch: &mut ReleaseWatch,
 ) -> Result<(), LockError> {
-    let (lifecycle, origin) = (&wish.acquirer.quorum.lifecycle, wish.options.origin);
+    let (lifecycle, origin) = (&caller.acquirer.quorum.lifecycle, caller.options.origin);
     let again = watch.next_attempt();
     let time = pin!(sleep_until(
-        wish.deadline().map_or(again, |end| again.min(end))
+        caller.deadline().map_or(again, |end| again.min(end))
     ));
     let refused = pin!(lifecycle.refuses(origin));
     let local = pin!(asking.local_change(watch.is_watching()));
@@ -83,7 +83,7 @@ async fn pause(
     );
     watch.others_ask = was_released;
     if !lifecycle.admits(origin) {
-        return Err(LockError::shutting_down(&wish.options.first_key()));
+        return Err(LockError::shutting_down(&caller.options.first_key()));
     }
     Ok(())
 }
@@ -126,13 +126,13 @@ mod tests {
 
     async fn wait(during_attempt: impl Fn(&LockManager)) -> Result<(), NotAcquired> {
         let locks = LockManager::in_memory();
-        let wish = Wish {
+        let caller = WaitingCaller {
             acquirer: &locks.inner.acquirer,
             options: &locks.lock("k").options,
             metrics: &locks.inner.meters.of("test"),
             until: Until::Forever,
         };
-        until_held(wish, Failing(|| during_attempt(&locks)), &mut 0).await
+        until_held(caller, Failing(|| during_attempt(&locks)), &mut 0).await
     }
 
     #[tokio::test]

@@ -51,19 +51,19 @@ impl Guard {
     fn enter(&self) -> Result<(Vec<Running>, Running), LockError> {
         let enclosing = self.enclosing.as_deref().into_iter().flatten();
         let enclosing = enclosing.map(|Guarded(lease)| lease);
-        let held = self.held().inner();
-        for lock in enclosing.clone().chain([self.held()]) {
+        let held = self.lease().inner();
+        for lock in enclosing.clone().chain([self.lease()]) {
             if let Some(end) = held.is_stopped_by(lock.inner()) {
                 return Err(self.report_stop(lock.inner(), end));
             }
         }
         let around = enclosing.map(Running::enter).collect();
-        Ok((around, Running::enter(self.held())))
+        Ok((around, Running::enter(self.lease())))
     }
 
     /// Call this while the body is pending. It wakes the task when the lease is lost, or returns the error if it is.
     fn watch(&self, cx: &mut Context<'_>) -> Poll<LockError> {
-        let lease = self.held().inner();
+        let lease = self.lease().inner();
         // In this order, no loss can be missed.
         lease.wake_at_end(cx);
         match lease.is_stopped_by(lease) {
@@ -110,7 +110,7 @@ impl<F> Drop for Run<'_, F> {
     fn drop(&mut self) {
         if self.body.is_some() {
             self.guard.report_cancellation();
-            self.guard.cancelled = Some(Running::enter(self.guard.held()));
+            self.guard.cancelled = Some(Running::enter(self.guard.lease()));
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::node::Content;
 use crate::telemetry::CallSpan;
 
 use body::{Guarded, Run};
-use outcome::{Begun, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Stores, Success};
+use outcome::{Begun, Encode, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Success};
 
 pub use body::{assert_held, running_lease};
 pub use by_hand::Finish;
@@ -126,7 +126,7 @@ impl Guard {
                     Err(error) => break 'not_run NotRun::new(error, &self.request.options),
                 }
             }
-            match outcome.find(self.held().inner()).await {
+            match outcome.find(self.lease().inner()).await {
                 Ok(open) => {
                     self.report_start(wait, None);
                     return Ok(Begun::Open(open));
@@ -134,7 +134,7 @@ impl Guard {
                 Err(NotRun::Error(error)) if error.is_busy() => {
                     // The lease has what was left of `wait` when the call had its turn.
                     let (whole, left) =
-                        (self.request.options.wait, self.held().inner().options.wait);
+                        (self.request.options.wait, self.lease().inner().options.wait);
                     let before = whole
                         .unwrap_or_default()
                         .saturating_sub(left.unwrap_or_default());
@@ -180,7 +180,7 @@ impl Guard {
     ) -> impl Future<Output = Result<Ran<F::Output>, LockError>> + Send
     where
         F: Future<Output: Send + 'static> + Send + 'static,
-        V: Stores<F::Output> + Send + 'static,
+        V: Encode<F::Output> + Send + 'static,
     {
         let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
         let work = move |guard: Self| guard.complete(store, body, is_success, value);
@@ -189,7 +189,7 @@ impl Guard {
     }
 
     /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
-    pub async fn complete<S: Store, F: Future, V: Stores<F::Output>>(
+    pub async fn complete<S: Store, F: Future, V: Encode<F::Output>>(
         mut self,
         store: S,
         body: F,
@@ -200,7 +200,7 @@ impl Guard {
             let body = pin!(body);
             self.run(body).await
         };
-        let lease = self.held().shared();
+        let lease = self.lease().shared();
         let ended = match &output {
             Ok(output) if !is_success(output) => Ended::Failed,
             Ok(succeeded) => match S::COMMITS.then(|| lease.begin_commit()).flatten() {
@@ -243,7 +243,7 @@ impl Guard {
         store: S,
         ended: Ended,
     ) -> Result<Option<Arc<Content>>, LockError> {
-        let (lease, is_success) = (self.held().inner(), matches!(ended, Ended::Succeeded(_)));
+        let (lease, is_success) = (self.lease().inner(), matches!(ended, Ended::Succeeded(_)));
         let has_returned = !matches!(ended, Ended::Stopped);
         let stored = match ended {
             Ended::Succeeded(json) => store.store(lease, json).await,
@@ -276,7 +276,7 @@ impl Guard {
 
     /// Tells the lease what its release has to leave on the nodes.
     fn record(&self, is_success: bool, result: Option<Content>) -> Option<Chosen> {
-        let lease = self.held().inner();
+        let lease = self.lease().inner();
         let chosen = is_success.then(|| lease.succeed(result));
         jobs::call::ended(lease);
         chosen.flatten()
@@ -317,7 +317,7 @@ impl Guard {
         Box::pin(self.end(Nodes, ended).map(drop))
     }
 
-    fn held(&self) -> &Arc<Lease> {
+    fn lease(&self) -> &Arc<Lease> {
         let Some(Guarded(lease)) = &self.lease else {
             unreachable!("a body runs once its lock is held");
         };

@@ -69,7 +69,7 @@ impl Guard {
     pub(super) fn report_cancellation(&self) {
         self.count(TransactionOutcome::Failed);
         if !std::thread::panicking() {
-            let lease = self.held().inner();
+            let lease = self.lease().inner();
             lease.quorum.counters.cancelled.add();
             lease.metrics.cancelled(Cancellation::Stopped);
         }
@@ -78,7 +78,7 @@ impl Guard {
     /// The end of `lock` stops the body. Returns the error of the call.
     pub(super) fn report_stop(&self, lock: &LeaseInner, end: End) -> LockError {
         let error = match lock.lost_error(end) {
-            LockError::Lost { key, reason, .. } if self.held().inner().awaits_commit() => {
+            LockError::Lost { key, reason, .. } if self.lease().inner().awaits_commit() => {
                 let fix = "look in the database before you repeat the work";
                 let reason = format!(
                     "a function inside it was committing when it was lost, because {reason}; {fix}"
@@ -124,7 +124,7 @@ impl Guard {
 
     fn count(&self, outcome: TransactionOutcome) {
         if self.request.options.storage != Storage::Nodes {
-            self.held().inner().metrics.transaction(outcome);
+            self.lease().inner().metrics.transaction(outcome);
         }
     }
 }

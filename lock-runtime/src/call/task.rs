@@ -34,7 +34,7 @@ impl Guard {
         W: Future<Output = Result<T, LockError>> + Send + 'static,
     {
         let runtime = self.request.options.callers_runtime()?;
-        let lease = Arc::clone(self.held());
+        let lease = Arc::clone(self.lease());
         let enclosing = current::all();
         let joined = enclosing.iter().cloned().map(Guarded::join);
         self.enclosing = Some(Box::new(joined.collect()));

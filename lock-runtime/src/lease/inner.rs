@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Notify;
 
 use super::inner_jobs::InnerJobs;
-use super::nesting::{Nesting, TransactionTurn};
+use super::nesting::{Nesting, TransactionSlot};
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use super::result::{Chosen, FreshResult};
@@ -65,7 +65,7 @@ struct State {
     failed_renewal: Vec<NodeVote>,
     result: Option<Box<FreshResult>>,
     /// It ends after the release, so the next transaction finds the lock free.
-    turn: Option<TransactionTurn>,
+    turn: Option<TransactionSlot>,
 }
 
 impl LeaseInner {
@@ -132,7 +132,7 @@ impl LeaseInner {
     ///
     /// How the lease ended. It never comes back.
     pub(crate) fn left(&self) -> Result<Duration, End> {
-        let left = self.held()?;
+        let left = self.left_for_renewer()?;
         if self.quorum.lifecycle.is_stopped() {
             self.stop();
             return Err(End::Lost(Loss::ShutDown));
@@ -141,7 +141,7 @@ impl LeaseInner {
     }
 
     /// The same for the renewer. A function that a shutdown could not stop keeps its lock.
-    pub(super) fn held(&self) -> Result<Duration, End> {
+    pub(super) fn left_for_renewer(&self) -> Result<Duration, End> {
         let now = self.quorum.runtime.now();
         loop {
             if let Some(end) = self.expiry.end() {
@@ -213,7 +213,7 @@ impl LeaseInner {
     }
 
     /// Keeps this turn until the release. Returns the one that it had.
-    pub(crate) fn replace_turn(&self, turn: Option<TransactionTurn>) -> Option<TransactionTurn> {
+    pub(crate) fn replace_turn(&self, turn: Option<TransactionSlot>) -> Option<TransactionSlot> {
         std::mem::replace(&mut self.state().turn, turn)
     }
 
@@ -305,7 +305,7 @@ impl LeaseInner {
         if self.is_released.swap(true, Ordering::AcqRel) || self.quorum.runtime.was_forked() {
             return PerKey::new();
         }
-        let is_held = self.held().is_ok();
+        let is_held = self.left_for_renewer().is_ok();
         let mut state = std::mem::take(&mut *self.state());
         self.renewer.remove(self.ticket);
         if self.expiry.set_end(End::Released) {
@@ -349,7 +349,7 @@ impl LeaseInner {
 
     /// Renews all locks. Returns false if too few nodes answered.
     pub(crate) async fn renew(&self) -> bool {
-        let Ok(left) = self.held() else {
+        let Ok(left) = self.left_for_renewer() else {
             return true;
         };
         let now = self.quorum.runtime.now();
@@ -381,7 +381,7 @@ impl LeaseInner {
     fn record_renewal(&self, renewals: Vec<Renewed>) -> bool {
         let mut until: Option<Instant> = None;
         let mut failed = Vec::new();
-        let is_held = self.held().is_ok();
+        let is_held = self.left_for_renewer().is_ok();
         for renewed in renewals {
             self.metrics.renewed(match &renewed {
                 Renewed::Until(_) if is_held => RenewalOutcome::Renewed,

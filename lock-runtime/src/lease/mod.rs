@@ -22,7 +22,7 @@ use crate::quorum::{Grant, Quorum, Unconfirmed};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
-pub(crate) use nesting::TransactionTurn;
+pub(crate) use nesting::TransactionSlot;
 #[cfg(feature = "remember")]
 pub(crate) use no_return::MarkTable;
 pub(crate) use renewer::Renewers;

@@ -142,10 +142,10 @@ pub(crate) struct Turns {
 
 /// It is no permit of tokio, because Clippy would then report `significant_drop_tightening` in each guarded function.
 #[derive(Debug)]
-pub(crate) struct TransactionTurn(Arc<Turns>);
+pub(crate) struct TransactionSlot(Arc<Turns>);
 
 impl Turns {
-    pub(crate) async fn wait(self: &Arc<Self>, skips_queue: bool) -> TransactionTurn {
+    pub(crate) async fn wait(self: &Arc<Self>, skips_queue: bool) -> TransactionSlot {
         let skipping = skips_queue.then(|| Arc::clone(&self.skipping));
         let _first = match skipping {
             None => self.queue.acquire().await.ok(),
@@ -162,7 +162,7 @@ impl Turns {
             yield_now().await;
         }
         self.taken.fetch_add(1, SeqCst);
-        TransactionTurn(Arc::clone(self))
+        TransactionSlot(Arc::clone(self))
     }
 
     /// How many transactions have had their turn.
@@ -171,7 +171,7 @@ impl Turns {
     }
 }
 
-impl Drop for TransactionTurn {
+impl Drop for TransactionSlot {
     fn drop(&mut self) {
         self.0.free.add_permits(1);
     }

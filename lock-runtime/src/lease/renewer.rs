@@ -222,7 +222,7 @@ impl Task {
         while let Some(renewer) = self.renewer.upgrade() {
             let now = tokio::time::Instant::now().into_std();
             for lease in renewer.take_due(now) {
-                if lease.options.extend && lease.held().is_ok() {
+                if lease.options.extend && lease.left_for_renewer().is_ok() {
                     pacing.add(&lease, now);
                 } else {
                     look_again(&lease, Duration::MAX);
@@ -282,7 +282,7 @@ async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
         look_again(&lease, ttl / 3);
         return (lease, false);
     }
-    let pause = pause_before_retry(ttl, lease.held().unwrap_or_default());
+    let pause = pause_before_retry(ttl, lease.left_for_renewer().unwrap_or_default());
     // All renewals share one task, and would use up its budget.
     unconstrained(sleep(pause.min(AFTER_FAILURE))).await;
     look_again(&lease, pause.saturating_sub(AFTER_FAILURE));

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{Needs, Turn};
+use super::{HandoverNeeds, Turn};
 use crate::quorum::rules::validity;
 use crate::quorum::{Found, Grant, Release};
 
@@ -34,7 +34,7 @@ const AGED: u32 = 20;
 const STAND_BACK: Duration = Duration::from_millis(12);
 
 /// How many fencing tokens to reserve, if the next caller needs this.
-pub(crate) fn tokens(ttl: Duration, next: Option<Needs>) -> u64 {
+pub(crate) fn tokens(ttl: Duration, next: Option<HandoverNeeds>) -> u64 {
     match next {
         Some(next) if next.alone && next.ttl == ttl => u64::from(MOST),
         _ => 1,
@@ -59,7 +59,7 @@ pub(super) fn may_go_on(grant: &Grant, now: Instant) -> bool {
         && grant.quorum.lifecycle.is_open()
 }
 
-pub(super) fn fits(grant: &Grant, needs: &Needs, now: Instant) -> bool {
+pub(super) fn fits(grant: &Grant, needs: &HandoverNeeds, now: Instant) -> bool {
     let left = grant.until().saturating_duration_since(now);
     let usable = validity::usable(grant.ttl).unwrap_or_default();
     let has_token = || grant.fence.is_some_and(|block| block.rest().is_some());
@@ -70,7 +70,7 @@ pub(super) fn fits(grant: &Grant, needs: &Needs, now: Instant) -> bool {
 }
 
 /// Accepts a lock that was handed over. Returns `None` if its time was over meanwhile.
-pub(crate) fn take_over(mut grant: Grant, needs: Needs) -> Option<Grant> {
+pub(crate) fn take_over(mut grant: Grant, needs: HandoverNeeds) -> Option<Grant> {
     grant.handovers += 1;
     grant.keep_until = None;
     grant.found = Found::Nothing;

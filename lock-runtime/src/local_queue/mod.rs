@@ -72,7 +72,7 @@ struct KeyQueue {
 
 /// What a waiting caller needs from a lock that is handed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Needs {
+pub(crate) struct HandoverNeeds {
     pub(crate) ttl: Duration,
     pub(crate) fenced: bool,
     /// It needs no other lock at the same time.
@@ -83,7 +83,7 @@ pub(crate) struct Needs {
     pub(crate) redis_is_optional: bool,
 }
 
-impl Needs {
+impl HandoverNeeds {
     fn remembers(&self) -> bool {
         matches!(self.lookup, Some(Lookup::Result(_)))
     }
@@ -176,7 +176,7 @@ impl LocalQueue {
     pub(crate) fn join(
         self: &Arc<Self>,
         key: &LockKey,
-        needs: Needs,
+        needs: HandoverNeeds,
         until: Until,
         now: Instant,
     ) -> Result<Turn, Result<QueuePlace, LockError>> {
@@ -188,7 +188,7 @@ impl LocalQueue {
         self: &Arc<Self>,
         number: &mut Option<u64>,
         key: &LockKey,
-        needs: Needs,
+        needs: HandoverNeeds,
         until: Until,
         now: Instant,
     ) -> Result<Turn, Result<QueuePlace, LockError>> {

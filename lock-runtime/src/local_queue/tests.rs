@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::advance;
 
-use super::{LocalQueue, Needs, NextTurn, QueuePlace, Turn, Until};
+use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePlace, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, KeptResult, Lookup, Recall};
@@ -15,7 +15,7 @@ use crate::quorum::expiry::Expiry;
 use crate::quorum::{NotAcquired, Origin};
 use crate::util::time;
 
-const NEEDS: Needs = Needs {
+const NEEDS: HandoverNeeds = HandoverNeeds {
     redis_is_optional: false,
     ttl: Duration::from_secs(8),
     fenced: false,

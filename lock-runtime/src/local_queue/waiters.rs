@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot;
 
-use super::{Needs, NextTurn};
+use super::{HandoverNeeds, NextTurn};
 use crate::node::Lookup;
 use crate::quorum::{NotAcquired, Origin};
 
 #[derive(Debug)]
 pub(super) struct Waiter {
-    pub(super) needs: Needs,
+    pub(super) needs: HandoverNeeds,
     pub(super) caller: oneshot::Sender<Result<NextTurn, NotAcquired>>,
 }
 
@@ -63,7 +63,7 @@ impl Waiters {
         self.by_number.len()
     }
 
-    pub(super) fn next_needs(&self) -> Option<Needs> {
+    pub(super) fn next_needs(&self) -> Option<HandoverNeeds> {
         self.by_number.values().next().map(|waiter| waiter.needs)
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::Needs;
+use crate::local_queue::HandoverNeeds;
 use crate::node::{Lookup, Recall};
 use crate::quorum::{Origin, Schedule};
 
@@ -215,8 +215,8 @@ impl LockOptions {
     }
 
     /// What it needs from this lock, if another caller hands it over.
-    pub(crate) fn needs(&self, key: &LockKey) -> Needs {
-        Needs {
+    pub(crate) fn needs(&self, key: &LockKey) -> HandoverNeeds {
+        HandoverNeeds {
             ttl: self.ttl,
             fenced: self.fenced,
             origin: self.origin,

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::grant::Grant;
 use super::round::Round;
 use super::rules::votes::{Decision, majority};
-use super::{NotAcquired, Quorum, Wanted};
+use super::{LockAttempt, NotAcquired, Quorum};
 use crate::node::Answer;
 use crate::util::time::between;
 
@@ -93,7 +93,7 @@ pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
 /// Asks one node before the others. See the [module](self).
 pub(super) async fn acquire_in_order(
     quorum: &Arc<Quorum>,
-    wanted: &Wanted,
+    wanted: &LockAttempt,
 ) -> Result<Grant, NotAcquired> {
     let round = Round::new(quorum, wanted)?;
     let ranks = quorum.ranks(&round.grant.owner.key);

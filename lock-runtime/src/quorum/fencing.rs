@@ -1,4 +1,4 @@
-//! Stores fencing tokens on the nodes. The rules are in [`rules::fence`](super::rules::fence).
+//! Encode fencing tokens on the nodes. The rules are in [`rules::fence`](super::rules::fence).
 
 use std::fmt;
 use std::sync::Arc;

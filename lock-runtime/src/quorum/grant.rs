@@ -12,7 +12,7 @@ use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
 use super::stored::Found;
-use super::{Quorum, Wanted};
+use super::{LockAttempt, Quorum};
 use crate::key::LockKey;
 use crate::node::{Fence, Kept, Ownership, Token};
 use crate::telemetry::CallMetrics;
@@ -46,8 +46,11 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
-    pub(super) fn new(quorum: &Arc<Quorum>, wanted: &Wanted) -> Result<Self, getrandom::Error> {
-        let Wanted {
+    pub(super) fn new(
+        quorum: &Arc<Quorum>,
+        wanted: &LockAttempt,
+    ) -> Result<Self, getrandom::Error> {
+        let LockAttempt {
             key, ttl, tokens, ..
         } = wanted;
         let token = match &wanted.held_as {
@@ -81,7 +84,7 @@ impl Grant {
         key: &LockKey,
         ttl: Duration,
     ) -> Result<Self, getrandom::Error> {
-        Self::new(quorum, &Wanted::new(key, ttl))
+        Self::new(quorum, &LockAttempt::new(key, ttl))
     }
 
     /// The end of the lease. If the TTL is too short, it has ended already.

@@ -97,7 +97,7 @@ pub(crate) struct Quorum {
 
 /// A lock that a caller wants from the nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct LockAttempt {
     pub(crate) key: LockKey,
     /// The key in Redis, if it is that of a permit.
     pub(crate) permit: Option<Arc<str>>,
@@ -114,7 +114,7 @@ pub(crate) struct Wanted {
     pub(crate) held_as: Option<Arc<Token>>,
 }
 
-impl Wanted {
+impl LockAttempt {
     /// A plain lock for a new call.
     pub(crate) fn new(key: &LockKey, ttl: Duration) -> Self {
         Self {
@@ -195,7 +195,7 @@ impl Quorum {
     /// Makes one attempt to get a lock, which can need several rounds.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
-        wanted: &Wanted,
+        wanted: &LockAttempt,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
         if !self.wait_for_startup(wanted.origin).await {
@@ -219,7 +219,7 @@ impl Quorum {
         }
     }
 
-    async fn begin_attempt(&self, wanted: &Wanted) -> Result<SemaphorePermit<'_>, LockError> {
+    async fn begin_attempt(&self, wanted: &LockAttempt) -> Result<SemaphorePermit<'_>, LockError> {
         let place = self.pacing.attempt(wanted.origin).await;
         let place = place.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
         // A second proposal of a result is not renewed.
@@ -253,10 +253,10 @@ impl Quorum {
     ) -> Result<Grant, LockError> {
         /// If the process dies, the lock ends after this time.
         const TTL: Duration = Duration::from_secs(10);
-        let wanted = Wanted {
+        let wanted = LockAttempt {
             tokens: 1,
             lookup: Some(lookup),
-            ..Wanted::new(key, TTL.min(max_ttl))
+            ..LockAttempt::new(key, TTL.min(max_ttl))
         };
         let acquired = self.acquire(&wanted, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {
@@ -269,7 +269,7 @@ impl Quorum {
 
     async fn ask(
         self: &Arc<Self>,
-        wanted: &Wanted,
+        wanted: &LockAttempt,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
         if strategy == Strategy::FirstNodeFirst {
@@ -286,7 +286,7 @@ impl Quorum {
         }
     }
 
-    async fn attempt(self: &Arc<Self>, wanted: &Wanted) -> Result<Grant, NotAcquired> {
+    async fn attempt(self: &Arc<Self>, wanted: &LockAttempt) -> Result<Grant, NotAcquired> {
         let round = Round::new(self, wanted)?;
         round.ask(|_| true);
         let mut decision = round.decide().await;

@@ -11,14 +11,14 @@ use super::rules::votes::Decision;
 use super::stored::record;
 use super::verdict::refusal::{self, is_objection};
 use super::verdict::{NotAcquired, done, lacks_record, verdict};
-use super::{Quorum, Wanted};
+use super::{LockAttempt, Quorum};
 use crate::error::LockError;
 use crate::node::{Action, Answer, Kept, Lookup, NodeCommand};
 use crate::telemetry::{self, QuorumOutcome};
 
 pub(super) struct Round {
     pub(super) grant: Grant,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: LockAttempt,
     pub(super) replies: Arc<Inbox<Count>>,
     /// A node was asked again, although it may have granted the earlier request.
     is_unsure: AtomicBool,
@@ -26,7 +26,7 @@ pub(super) struct Round {
 
 impl Round {
     /// Sends nothing yet. The lease counts from now.
-    pub(super) fn new(quorum: &Arc<Quorum>, wanted: &Wanted) -> Result<Self, LockError> {
+    pub(super) fn new(quorum: &Arc<Quorum>, wanted: &LockAttempt) -> Result<Self, LockError> {
         let key = &wanted.key;
         let grant = Grant::new(quorum, wanted).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use super::replies::Reply;
 use super::rules::votes::Decision;
 use super::verdict::refusal;
-use super::{Quorum, Wanted};
+use super::{LockAttempt, Quorum};
 use crate::error::LockError;
 use crate::node::{Answer, LockOwner, Survey, Watch};
 
@@ -33,7 +33,7 @@ impl Quorum {
     /// Ends as soon as a permit is known to be free, or all are known to be taken. `tracks`: the nodes report the next change.
     pub(crate) async fn survey(
         &self,
-        wanted: &Wanted,
+        wanted: &LockAttempt,
         keys: &Arc<[Arc<str>]>,
         tracks: bool,
     ) -> Result<Vacancies, LockError> {

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use super::Finish;
 use crate::call::fallback::JobResult;
 use crate::call::outcome::transaction::{Lent, Transaction, transaction_in};
-use crate::call::outcome::{Begun, Ran, Stores};
+use crate::call::outcome::{Begun, Encode, Ran};
 use crate::call::{Guard, running_lease};
 use crate::database::{Database, Isolation, Session};
 use crate::error::LockError;
@@ -132,7 +132,7 @@ fn run<S, F, T, E>(
     guard: Guard,
     (transaction, mut lent): (Transaction<S>, Lent<S>),
     body: F,
-    value: impl Stores<Result<T, E>> + Send + 'static,
+    value: impl Encode<Result<T, E>> + Send + 'static,
 ) -> BoxFuture<'static, Result<Ran<Result<T, E>>, LockError>>
 where
     S: Session,

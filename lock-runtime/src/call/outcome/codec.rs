@@ -114,7 +114,7 @@ impl<W, T> Replay for Codec<W, T> {
     }
 }
 
-impl<W, T, E> super::Stores<Result<W, E>> for Codec<W, T> {
+impl<W, T, E> super::Encode<Result<W, E>> for Codec<W, T> {
     fn write(&self, output: &Result<W, E>, lease: &LeaseInner) -> Option<Json> {
         Some((self.encode)(self, output.as_ref().ok()?, lease))
     }

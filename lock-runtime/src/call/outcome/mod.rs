@@ -144,7 +144,7 @@ pub trait Replay: Sync {
 }
 
 /// Converts between the output of a body and its stored result. It is the same value as the [`Replay`].
-pub trait Stores<T> {
+pub trait Encode<T> {
     fn write(&self, _: &T, _: &LeaseInner) -> Option<Json> {
         None
     }
@@ -154,7 +154,7 @@ pub trait Stores<T> {
     }
 }
 
-impl<T> Stores<T> for () {}
+impl<T> Encode<T> for () {}
 
 impl Replay for () {
     type Value = Infallible;

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use self::permit_set::Slot;
 use super::waiters::{Group, Waiter};
-use super::{KeyQueue, LocalQueue, Needs, NextTurn};
+use super::{HandoverNeeds, KeyQueue, LocalQueue, NextTurn};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, Lookup};
@@ -59,7 +59,7 @@ impl Turn {
     }
 
     /// What the next caller needs, if there is one.
-    pub(crate) fn next_needs(&self) -> Option<Needs> {
+    pub(crate) fn next_needs(&self) -> Option<HandoverNeeds> {
         self.with_queue(|queue| queue.waiters.next_needs())
     }
 
@@ -123,7 +123,7 @@ impl Turn {
     pub(super) fn hand_over(
         mut self,
         mut grant: Grant,
-        fits: impl Fn(&Grant, &Needs) -> bool,
+        fits: impl Fn(&Grant, &HandoverNeeds) -> bool,
     ) -> Option<(Self, Grant)> {
         while let Some(waiter) = self.take_next(|needs| fits(&grant, needs)) {
             let next = NextTurn {
@@ -140,7 +140,7 @@ impl Turn {
         Some((self, grant))
     }
 
-    fn take_next(&self, fits: impl FnOnce(&Needs) -> bool) -> Option<Waiter> {
+    fn take_next(&self, fits: impl FnOnce(&HandoverNeeds) -> bool) -> Option<Waiter> {
         self.with_queue(|queue| {
             queue.waiters.next_needs().filter(fits)?;
             queue.lease = None;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use crate::key::LockKey;
-use crate::local_queue::{LocalQueue, Needs, Turn, Until, handover};
+use crate::local_queue::{HandoverNeeds, LocalQueue, Turn, Until, handover};
 use crate::quorum::{Grant, Origin};
 use crate::util::mutex::Locked;
 use crate::util::time::random;
@@ -169,7 +169,7 @@ impl PermitSet {
     }
 
     /// Takes the first offer that fits, and releases those before it.
-    pub(crate) fn take_offer(&self, needs: Needs, now: Instant) -> Option<(Turn, Grant)> {
+    pub(crate) fn take_offer(&self, needs: HandoverNeeds, now: Instant) -> Option<(Turn, Grant)> {
         loop {
             let (grant, permit) = self.state.locked().offers.pop_front()?;
             if !(handover::may_go_on(&grant, now) && handover::fits(&grant, &needs, now)) {
@@ -183,7 +183,7 @@ impl PermitSet {
 
     /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
     pub(in crate::local_queue) fn stand_back(&self) -> Option<Turn> {
-        let needs = Needs {
+        let needs = HandoverNeeds {
             redis_is_optional: false,
             ttl: Duration::ZERO,
             fenced: false,

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::{Holder, NodeError, RERUNS, RERUNS_LOCK};
-use crate::quorum::{Grant, NotAcquired, Quorum, Strategy, Wanted};
+use crate::quorum::{Grant, LockAttempt, NotAcquired, Quorum, Strategy};
 use crate::util::hex::{from_hex, to_hex};
 use crate::util::time::between;
 
@@ -88,7 +88,7 @@ impl Quorum {
         key: &LockKey,
         max_ttl: Duration,
     ) -> Result<Grant, LockError> {
-        let wanted = Wanted::new(&RERUNS_LOCK.into(), TTL.min(max_ttl));
+        let wanted = LockAttempt::new(&RERUNS_LOCK.into(), TTL.min(max_ttl));
         let mut attempts = 1..ATTEMPTS;
         loop {
             match self.acquire(&wanted, Strategy::AllAtOnce).await {

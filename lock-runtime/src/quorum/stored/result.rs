@@ -22,7 +22,9 @@ use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
-use crate::quorum::{Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed, Wanted};
+use crate::quorum::{
+    Grant, LockAttempt, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed,
+};
 use crate::util::time::Backoff;
 
 /// The pauses of a holder whose result is not confirmed.
@@ -36,7 +38,7 @@ impl Quorum {
     /// until the connections have room, and asks again.
     pub(in crate::quorum) async fn recall(
         self: &Arc<Self>,
-        wanted: &Wanted,
+        wanted: &LockAttempt,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
         let mut wanted = wanted.clone();
@@ -62,7 +64,7 @@ impl Quorum {
     /// Returns the stored result, or the lock if there is none.
     async fn first(
         self: &Arc<Self>,
-        wanted: &Wanted,
+        wanted: &LockAttempt,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
         let stores = wanted.lookup == Some(Lookup::Result(Recall::First { room: Some(0) }));
@@ -137,12 +139,12 @@ impl Grant {
         self.keeps_lock = is_held;
         Storing {
             quorum,
-            wanted: Wanted {
+            wanted: LockAttempt {
                 tokens: 1,
                 lookup: Some(Lookup::Result(Recall::IgnoreResult)),
                 origin: Origin::Running,
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
-                ..Wanted::new(&self.key, self.ttl)
+                ..LockAttempt::new(&self.key, self.ttl)
             },
             _reservation: mem::replace(&mut self.found, Found::Nothing),
             first: self.write(content, life),
@@ -177,7 +179,7 @@ impl SentResult {
 /// The result of a function of this process, until a result is chosen. A shutdown waits for it as for a held lock.
 pub(crate) struct Storing {
     quorum: Arc<Quorum>,
-    wanted: Wanted,
+    wanted: LockAttempt,
     first: SentResult,
     _reservation: Found,
 }

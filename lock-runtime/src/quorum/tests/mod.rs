@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::round::Round;
 use super::rules::votes::Decision;
-use super::{Fences, Quorum, Strategy, Wanted};
+use super::{Fences, LockAttempt, Quorum, Strategy};
 use crate::key::LockKey;
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeCommand,
@@ -127,8 +127,8 @@ fn rival() -> Answer {
     Answer::Held(LockOwner((*b"a rival").into()))
 }
 
-fn wanted(key: &LockKey) -> Wanted {
-    Wanted::new(key, TTL)
+fn wanted(key: &LockKey) -> LockAttempt {
+    LockAttempt::new(key, TTL)
 }
 
 /// A slow node has the lock too. Its release is sent at once, after the request.

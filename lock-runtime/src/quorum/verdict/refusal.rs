@@ -4,9 +4,9 @@ use crate::error::{LockError, Vote};
 use crate::node::{Answer, Lookup};
 use crate::quorum::replies::{Reply, count};
 use crate::quorum::rules::votes::{Decision, majority};
-use crate::quorum::{Quorum, Wanted};
+use crate::quorum::{LockAttempt, Quorum};
 
-fn unreadable(wanted: &Wanted) -> &'static str {
+fn unreadable(wanted: &LockAttempt) -> &'static str {
     match wanted.lookup {
         Some(Lookup::Result(_)) => {
             "its result is from another program or a later version; upgrade this service, or clear the result with `lockctl clear-result`"
@@ -24,7 +24,7 @@ pub(in crate::quorum) fn is_objection(answer: &Answer) -> bool {
 
 pub(in crate::quorum) fn error(
     quorum: &Quorum,
-    wanted: &Wanted,
+    wanted: &LockAttempt,
     decision: Decision,
     replies: &[Reply],
 ) -> LockError {
@@ -58,7 +58,7 @@ pub(in crate::quorum) fn error(
 
 /// The error if so many nodes have the same objection that the other ones are no majority. With fewer, the fault may be
 /// in these nodes, and that is an outage.
-fn objection(wanted: &Wanted, replies: &[Reply], may_fail: usize) -> Option<LockError> {
+fn objection(wanted: &LockAttempt, replies: &[Reply], may_fail: usize) -> Option<LockError> {
     let answers = replies.iter().flatten().flatten();
     let kind = std::mem::discriminant::<Answer>;
     let is_shared = |answer: &&Answer| {

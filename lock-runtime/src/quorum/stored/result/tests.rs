@@ -36,11 +36,11 @@ fn quorum(nodes: &[&Arc<dyn Node>]) -> Arc<Quorum> {
     ))
 }
 
-fn wanted() -> Wanted {
-    Wanted {
+fn wanted() -> LockAttempt {
+    LockAttempt {
         tokens: 1,
         lookup: Some(Lookup::Result(Recall::First { room: None })),
-        ..Wanted::new(&"k".into(), TTL)
+        ..LockAttempt::new(&"k".into(), TTL)
     }
 }
 
