@@ -137,6 +137,7 @@ pub mod fallback {
     pub use crate::call::fallback::*;
     #[cfg(feature = "remember")]
     pub use crate::call::outcome::codec::{Codec, Storable};
+    pub use crate::call::success::*;
 }
 
 /// Only for the code that the attribute generates, and for our tests. It may change in any release.

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::fmt::{Debug, Display};
 use std::ops::Deref;
 
-use super::fallback::error_text;
+use super::success::error_text;
 
 /// The value of a guarded function, of any type. Only an `Err` is a failure.
 #[derive(Debug)]

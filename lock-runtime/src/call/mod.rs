@@ -16,6 +16,7 @@ mod http;
 pub(crate) mod outcome;
 mod report;
 mod shared_keys;
+pub(crate) mod success;
 mod task;
 
 use std::pin::{Pin, pin};

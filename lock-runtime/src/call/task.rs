@@ -16,7 +16,7 @@ use super::Guard;
 use super::body::Guarded;
 use super::report::report_without_caller;
 use crate::error::{LockError, panic_text};
-use crate::jobs::reports::Reports;
+use crate::jobs::repeat::feedback::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::scoped;
 use crate::telemetry::{Cancellation, has_subscriber};

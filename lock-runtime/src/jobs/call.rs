@@ -16,7 +16,7 @@ use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{CALL_LINES, CallMetrics};
 use crate::util::wall_clock::span;
 
-use super::reports::Reports;
+use super::repeat::feedback::Reports;
 
 /// The timer of another scheduler may ring so much before a due time.
 const EARLY_TIMER: Duration = Duration::from_secs(1);

@@ -8,7 +8,6 @@ pub(crate) mod cron;
 mod method;
 mod mistakes;
 pub(crate) mod repeat;
-pub(crate) mod reports;
 mod request;
 mod rerun;
 mod timetable;

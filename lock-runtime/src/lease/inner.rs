@@ -11,10 +11,11 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Notify;
 
 use super::inner_jobs::InnerJobs;
-use super::nesting::{Nesting, TransactionSlot};
+use super::nesting::Nesting;
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket};
 use super::result::{Chosen, FreshResult};
+use super::turns::TransactionSlot;
 use crate::error::{Listed, LockError, NodeVote};
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Turn, handover};

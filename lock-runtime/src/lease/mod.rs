@@ -8,6 +8,7 @@ mod no_return;
 mod pacing;
 mod renewer;
 mod result;
+mod turns;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use crate::quorum::{Grant, Quorum, Unconfirmed};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
-pub(crate) use nesting::TransactionSlot;
 #[cfg(feature = "remember")]
 pub(crate) use no_return::MarkTable;
 pub(crate) use renewer::Renewers;
 pub(crate) use result::Chosen;
+pub(crate) use turns::TransactionSlot;
 
 /// A held lock, or several that were acquired together.
 ///

@@ -14,6 +14,7 @@ mod fencing;
 pub(crate) mod force_release;
 mod grant;
 mod lifecycle;
+mod pacing;
 mod release;
 mod renewal;
 mod replies;
@@ -58,7 +59,8 @@ pub(crate) use stored::reserved_memory::MAX_RESULT_SIZE;
 pub(crate) use survey::Vacancies;
 pub(crate) use verdict::NotAcquired;
 
-use capacity::{Capacity, Pacing};
+use capacity::Capacity;
+use pacing::Pacing;
 use release::background::Background;
 use release::other_processes::OtherProcesses;
 use release::{Backlogs, Retries};

@@ -1,6 +1,7 @@
 //! Logs, metrics and spans.
 
 mod labels;
+mod log_thread;
 mod log_throttle;
 #[cfg(any(feature = "metrics", feature = "metrics-025"))]
 mod metrics;
@@ -8,7 +9,6 @@ mod metrics;
 #[path = "without_metrics.rs"]
 mod metrics;
 mod recent_reasons;
-mod report;
 mod span;
 mod stats;
 
@@ -20,11 +20,11 @@ pub(crate) use labels::{
     Acquisition, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
     ResultOutcome, TransactionOutcome,
 };
+pub(crate) use log_thread::{never_report_here, report};
 pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES};
 pub(crate) use metrics::{
     CallMetrics, Meters, NodeMeter, WaitingCall, count_attempt, count_refused, watch,
 };
 pub(crate) use recent_reasons::RecentReasons;
-pub(crate) use report::{never_report_here, report};
 pub(crate) use span::{CallSpan, has_subscriber};
 pub(crate) use stats::Counters;

@@ -7,8 +7,8 @@ pub(super) mod transaction;
 use std::pin::pin;
 use std::sync::Arc;
 
-use super::fallback::{Fallible, JobResult};
 use super::outcome::{Nodes, Ran};
+use super::success::{Fallible, JobResult};
 use super::{Guard, running_lease};
 use crate::error::LockError;
 use crate::jobs::Once;

@@ -8,10 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Finish;
-use crate::call::fallback::JobResult;
 use crate::call::outcome::codec::{Storable, fingerprint};
 use crate::call::outcome::table::results_in;
 use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
+use crate::call::success::JobResult;
 use crate::call::{Guard, running_lease};
 use crate::database::SharedDatabase;
 use crate::error::LockError;

@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::{Either, select};
 
+use super::feedback::JobReport;
 use crate::admin;
 use crate::admin::{Inspection, LockStatus};
 use crate::error::{LastRun, LockError};
 use crate::jobs::call::note_success;
-use crate::jobs::reports::JobReport;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::util::fmt::Utc;
 

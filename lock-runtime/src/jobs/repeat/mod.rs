@@ -1,5 +1,6 @@
 //! Calls a closure whenever one of its jobs may have work. The schedules come from the reports of the jobs.
 
+pub(crate) mod feedback;
 mod missed;
 mod plan;
 #[cfg(test)]
@@ -21,13 +22,13 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::sleep;
 
 use super::AsyncMethod;
-use super::reports::{InvalidKeys, JobId, JobReport, Reports};
 use crate::error::{LockError, Redacted, panic_text, without_keys};
 use crate::manager::LockManager;
 use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
 use crate::util::time::Backoff;
 
+use feedback::{InvalidKeys, JobId, JobReport, Reports};
 use plan::Plan;
 
 const DEFAULT_ATTEMPTS: u32 = 3;

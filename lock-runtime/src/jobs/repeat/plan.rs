@@ -8,9 +8,9 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::future::select;
 use tokio::time::sleep;
 
+use super::feedback::{JobId, JobReport, Pause};
 use super::missed::Missed;
 use crate::error::LockError;
-use crate::jobs::reports::{JobId, JobReport, Pause};
 use crate::jobs::rerun;
 use crate::key::LockKey;
 use crate::manager::ManagerInner;

@@ -103,7 +103,7 @@ impl Reports {
     }
 
     /// A job in the body of another job does not report, because `repeat` cannot reach it.
-    pub(super) fn current() -> Option<Arc<Self>> {
+    pub(in crate::jobs) fn current() -> Option<Arc<Self>> {
         let is_nested = current::find(|lease| lease.inner().options.is_job()).is_some();
         REPORTS.try_with(Arc::clone).ok().filter(|_| !is_nested)
     }
@@ -121,7 +121,7 @@ impl Reports {
     }
 
     /// Refuses a job that cannot be repeated.
-    pub(super) fn admit(
+    pub(in crate::jobs) fn admit(
         &self,
         checked: Result<LockOptions, LockError>,
     ) -> Result<LockOptions, LockError> {
@@ -148,13 +148,13 @@ impl Reports {
     }
 
     /// For how long the job must not run.
-    pub(super) fn pause(&self, options: &LockOptions, now: Instant) -> Option<Duration> {
+    pub(in crate::jobs) fn pause(&self, options: &LockOptions, now: Instant) -> Option<Duration> {
         let pause = self.pauses.get(&id(options))?;
         let applies = options.schedule == Some(pause.schedule) && now < pause.until;
         applies.then(|| pause.until.saturating_duration_since(now))
     }
 
-    pub(super) fn add(
+    pub(in crate::jobs) fn add(
         &self,
         manager: &Arc<ManagerInner>,
         options: &LockOptions,

@@ -1,0 +1,111 @@
+//! Whether the value that a body has returned is a success, and the text of its error.
+
+use std::any::{Any, type_name};
+use std::error::Error;
+use std::io;
+
+use crate::error::LockError;
+
+/// The return type of a job.
+#[diagnostic::on_unimplemented(
+    message = "a job that returns `{Self}` cannot report whether it has succeeded",
+    label = "a job runs again if it has failed",
+    note = "return `()`, `Option<_>` or `Result<_, E>`; only an `Err` means that it failed"
+)]
+pub trait JobResult {
+    /// Whether the job has succeeded.
+    fn is_success(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        None
+    }
+}
+
+impl JobResult for () {
+    fn is_success(&self) -> bool {
+        true
+    }
+}
+
+impl<T> JobResult for Option<T> {
+    fn is_success(&self) -> bool {
+        true
+    }
+}
+
+impl<T, E> JobResult for Result<T, E> {
+    fn is_success(&self) -> bool {
+        self.is_ok()
+    }
+
+    fn error_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.as_ref().err().map(error_text)
+    }
+}
+
+/// The return type of a closure that may end after its caller was dropped.
+#[diagnostic::on_unimplemented(
+    message = "`finish_on_cancel` cannot know whether a closure that returns `{Self}` has failed",
+    label = "a failure is logged if the caller is gone",
+    note = "return `()`, `Option<_>` or `Result<_, E>`; only an `Err` means that it failed"
+)]
+pub trait Fallible {
+    /// Whether the closure has succeeded.
+    fn is_ok(&self) -> bool;
+
+    /// The text of its error for the log, if it has failed.
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: JobResult> Fallible for T {
+    fn is_ok(&self) -> bool {
+        self.is_success()
+    }
+
+    fn failure_text(&self) -> Option<String>
+    where
+        Self: 'static,
+    {
+        self.error_text()
+    }
+}
+
+/// The text of an error whose traits are not known. For other types than the common ones, it is the name of the type.
+pub fn error_text<E: 'static>(error: &E) -> String {
+    fn text<T: ToString + 'static>(error: &dyn Any) -> Option<String> {
+        error.downcast_ref().map(T::to_string)
+    }
+    text::<LockError>(error)
+        .or_else(|| text::<io::Error>(error))
+        .or_else(|| text::<Box<dyn Error + Send + Sync>>(error))
+        .or_else(|| text::<String>(error))
+        .or_else(|| text::<&str>(error))
+        .unwrap_or_else(|| format!("an error of the type `{}`", type_name::<E>()))
+}
+
+/// The return type of a function with `transaction`.
+#[diagnostic::on_unimplemented(
+    message = "with `transaction`, `Ok` commits and `Err` rolls back: return `Result<T, E>`, where `E: From<LockError>`",
+    label = "`{Self}` is no `Result`"
+)]
+pub trait Commits {
+    /// Whether this value commits.
+    fn commits(&self) -> bool;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T, E> Commits for Result<T, E> {
+    fn commits(&self) -> bool {
+        self.is_ok()
+    }
+}

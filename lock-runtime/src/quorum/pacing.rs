@@ -1,0 +1,61 @@
+//! How many attempts, and how many bytes of results, a manager asks its nodes for at a time.
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::Origin;
+
+const MOST_ATTEMPTS: usize = 256;
+
+/// The bytes of large results that each node is asked for at a time. A link with 1 MB/s carries them within the default
+/// `node_timeout`. A larger result is read alone.
+const MOST_BYTES: u32 = 256 * 1024;
+
+/// Limits the attempts that run at a time. Otherwise they would fill the connections, and healthy nodes would look silent.
+/// Work that has begun has places of its own, so it never waits behind new calls.
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    new: Places,
+    running: Places,
+}
+
+#[derive(Debug)]
+struct Places {
+    attempts: Semaphore,
+    bytes: Semaphore,
+}
+
+impl Default for Places {
+    fn default() -> Self {
+        Self {
+            attempts: Semaphore::new(MOST_ATTEMPTS),
+            bytes: Semaphore::new(MOST_BYTES as usize),
+        }
+    }
+}
+
+impl Pacing {
+    /// Waits for the place of one attempt. `None`: the manager has stopped.
+    pub(super) async fn attempt(&self, origin: Origin) -> Option<SemaphorePermit<'_>> {
+        self.of(origin).attempts.acquire().await.ok()
+    }
+
+    /// Waits until the connections have room for a result of this size. `None`: the manager has stopped.
+    pub(super) async fn result(&self, origin: Origin, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let bytes = u32::try_from(bytes).map_or(MOST_BYTES, |bytes| bytes.min(MOST_BYTES));
+        self.of(origin).bytes.acquire_many(bytes).await.ok()
+    }
+
+    pub(super) fn close(&self) {
+        for places in [&self.new, &self.running] {
+            places.attempts.close();
+            places.bytes.close();
+        }
+    }
+
+    fn of(&self, origin: Origin) -> &Places {
+        match origin {
+            Origin::New => &self.new,
+            Origin::Running => &self.running,
+        }
+    }
+}
