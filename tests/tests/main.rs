@@ -6,12 +6,15 @@
 //! All tests are one program, because many small programs take minutes longer to build.
 
 mod calls;
+mod chaos;
 mod deploy;
+mod examples;
+mod harness;
 mod jobs;
 mod lease;
 mod operators;
+mod pages;
 mod payments;
-mod programs;
 mod quorum;
 mod released;
 mod servers;

@@ -21,3 +21,15 @@ pub fn run<Options>(
         ExitCode::from(2)
     }
 }
+
+/// Reads the last line of a program's output, such as `ticks=5 runs=5 skips=10`.
+#[track_caller]
+pub fn numbers(output: &[String]) -> Vec<(&str, i64)> {
+    let last = output.last().expect("the program printed nothing");
+    let numbers = last.split(' ').map(|word| {
+        let (name, number) = word.split_once('=')?;
+        Some((name, number.parse().ok()?))
+    });
+    let numbers: Option<_> = numbers.collect();
+    numbers.unwrap_or_else(|| panic!("the last line has no numbers:\n{}", output.join("\n")))
+}

@@ -3,9 +3,9 @@
 //!
 //! `docs/benchmarks.md` has the results of longer runs with 500 customers.
 
-use crate::programs::numbers;
 use lock_tests::DEADLINE;
 use lock_tests::processes::Peer;
+use lock_tests::program::numbers;
 use std::process::Command;
 use tempfile::TempDir;
 

@@ -1,7 +1,7 @@
 //! Short runs of `scripts/chaos`: the promises hold while servers, clients and networks fail.
 
-use crate::programs::numbers;
 use lock_tests::processes::Peer;
+use lock_tests::program::numbers;
 use std::process::Command;
 
 const MOST_RUNS: usize = 10;

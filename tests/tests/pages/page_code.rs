@@ -1,6 +1,6 @@
 //! The code of the documentation is compiled, and the table in the README names the arguments of its recipes.
 
-use super::pages::{anchor, pages, read, repository};
+use super::text::{anchor, pages, read, repository};
 
 /// Pages that print parts of these files. All other pages with Rust are doctests.
 const EXCERPTS: [(&str, &[&str]); 2] = [

@@ -1,6 +1,6 @@
 //! A new Cargo project. All of them share one target directory.
 
-use crate::programs::pages::{read, repository};
+use crate::pages::text::{read, repository};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

@@ -136,7 +136,7 @@ async fn three_processes_run_each_tick_once_if_a_process_and_a_server_are_killed
         process.terminate();
         let (status, rest) = process.finish().await;
         assert_eq!(status.code(), Some(0));
-        assert_eq!(super::numbers(&rest)[0].0, "ticks");
+        assert_eq!(lock_tests::program::numbers(&rest)[0].0, "ticks");
     }
     for tick in first..=last {
         let ran = replicas(&lines, tick, "ran");

@@ -1,6 +1,6 @@
 //! A minimal Redis client. It shows each network error, because there is no library in between.
 
-use crate::programs::harness::SILENCE;
+use crate::harness::SILENCE;
 use lock_tests::{DEADLINE, Proxy};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
 //! Every fault of the proxy, seen from the client and from the server.
 
-use crate::programs::harness::client::Client;
+use crate::harness::client::Client;
 use lock_tests::{DEADLINE, Mode, Proxy, RedisServer, eventually_blocking};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};

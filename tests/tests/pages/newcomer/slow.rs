@@ -1,7 +1,7 @@
 //! Each test compiles a project.
 
 use super::project::{Project, block};
-use crate::programs::pages::{read, repository};
+use crate::pages::text::{read, repository};
 use futures_util::future::join_all;
 use lock_tests::http::{ask, send};
 use lock_tests::processes::Peer;

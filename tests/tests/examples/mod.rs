@@ -1,0 +1,10 @@
+//! The programs in `examples`.
+
+mod check;
+mod crash;
+mod cron;
+mod cron_service;
+mod cron_storm;
+mod lock;
+mod payments;
+mod quickstart;

@@ -1,0 +1,5 @@
+//! The documentation: its links, its code, and what a newcomer does with it.
+
+mod newcomer;
+mod page_code;
+pub(crate) mod text;
