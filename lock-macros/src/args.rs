@@ -84,7 +84,7 @@ pub(crate) enum Wait {
 /// What a call returns when the lock is busy.
 #[derive(Default)]
 pub(crate) enum OnBusy {
-    /// The same value as for other errors.
+    /// A busy lock is returned like any other error.
     #[default]
     Error,
     Skip,

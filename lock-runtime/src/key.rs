@@ -116,7 +116,7 @@ from_number!(
     u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize
 );
 
-/// The same as `Into<LockKey>`, for the attribute. The compiler shows another message if it is missing.
+/// Converts a value with `Into<LockKey>`, for the attribute. This trait gives the compiler a better message if that is missing.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the key of a lock",
     label = "not text, not a whole number, and not `Into<LockKey>`",

@@ -66,7 +66,7 @@ impl Token {
         LockOwner(self.parts().concat().into())
     }
 
-    /// The same, without a copy.
+    /// The parts of its text, without a copy.
     pub(crate) fn parts(&self) -> [&[u8]; 3] {
         match &self.label {
             Some(label) => [&self.random, b" ", label.as_bytes()],

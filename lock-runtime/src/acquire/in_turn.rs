@@ -1,4 +1,6 @@
-//! A transaction inside another lock needs its own lock and its turn. It does not queue for one of them while it has the other.
+//! The transactions inside another lock run one at a time. So each needs two things: its own lock, and its turn.
+//!
+//! A call that holds one of them only waits briefly for the other. Otherwise, two calls could wait for each other.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use crate::telemetry::CALL_LINES;
 
 const WAY_OUT: &str = "await the transactions one after the other, and start none in the loop over a `buffer_unordered` of them";
 
-/// A call that has waited for its lock skips the queue, and keeps that lock for at most this time. Otherwise, a busy key would starve it.
+/// For this time, a call that has got its lock after a wait keeps it, and is first in line for a turn. Then it releases the lock, and starts again.
 const KEEPS_LOCK: Duration = Duration::from_secs(1);
 
 /// The innermost lock around a call that has to take turns.

@@ -136,7 +136,7 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Whether the attempt has waited long for its place. A last attempt would wait as long again.
+    /// Whether `wait` ended long ago, because this attempt was queued behind many others. Then the call makes no last attempt.
     fn is_far_too_late(&self) -> bool {
         let attempt = longest_attempt(self.caller.acquirer.quorum.node_timeout);
         self.caller

@@ -255,7 +255,7 @@ impl WaitingCaller<'_> {
         Ok(turn)
     }
 
-    /// The same for `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
+    /// Waits for the turns of a call with `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
     async fn turns_unless_stored(&self) -> Result<PerKey<NextTurn>, NotAcquired> {
         let (queue, key) = (&self.acquirer.queue, self.options.first_key());
         let was_hidden = queue.may_hide_result(&key);

@@ -14,7 +14,7 @@ use crate::util::time::{Backoff, between, random};
 /// The pause between two attempts if no node reports the release.
 const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
 
-/// The same if a node reports it. A report may be lost.
+/// The pause between two attempts if a node reports the release. A report may be lost.
 const WATCHED_POLL: (Duration, Duration) = (Duration::from_millis(125), Duration::from_millis(250));
 
 /// After a release, the process that has waited longest asks first, and the others after this time. A process that has

@@ -17,7 +17,7 @@ use crate::util::time::between;
 /// The pause between two looks if the node does not report a release.
 const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
 
-/// The same if it does. A report may be lost.
+/// How often a standby looks at the lock if a node reports its release. A report may be lost.
 const WATCHED_POLL: Duration = Duration::from_secs(1);
 
 impl Acquirer {

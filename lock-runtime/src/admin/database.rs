@@ -149,7 +149,7 @@ impl<D: Database> WithDatabase<D> {
     ///
     /// # Errors
     ///
-    /// The same as for [`clear_result`](Self::clear_result). `InvalidCall` is for a result or a mark.
+    /// The errors of [`clear_result`](Self::clear_result). `InvalidCall` is for a result or a mark.
     pub async fn clear_last_run(&self, key: impl Into<LockKey>) -> Result<Cleared, LockError> {
         self.clear(Clear::LastRun, key.into()).await
     }

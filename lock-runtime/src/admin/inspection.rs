@@ -78,7 +78,7 @@ fn place(nodes: usize) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Permit {
-    /// The same number as [`Lease::permit`](crate::Lease::permit).
+    /// The number that its holder gets from [`Lease::permit`](crate::Lease::permit).
     pub index: usize,
     /// Its state on all nodes together.
     pub status: LockStatus,

@@ -39,7 +39,7 @@ pub trait FromLockError: Sized {
     note = "for axum's `StatusCode`, `(StatusCode, String)` and `Response`, enable the feature `axum` of `lock-runtime`"
 )]
 pub trait LockFailure {
-    /// The same as `From`. The compiler shows another message if it is missing.
+    /// Converts the error with `From`. This trait gives the compiler a better message if that is missing.
     fn from_lock_error(error: LockError) -> Self;
 }
 

@@ -148,7 +148,7 @@ impl Guard {
         self.report_start(wait, Some(&not_run));
         if self.lease.is_some() {
             if not_run.is_done() {
-                // For a job, the nodes then get its record, so the next call needs no database.
+                // The table says that the job is done. The release tells the nodes, so the next call skips without the database.
                 self.record(true, None);
             }
             // The process of the first call may have died between its commit and the deletion of its mark.
@@ -214,7 +214,7 @@ impl Guard {
             Err(_) => Ended::Stopped,
         };
         let chosen = self.end_safely(store, ended).await?;
-        // Our own value is better than an error, because the body has run.
+        // If the result of the other run is unreadable, the caller gets the value of its own body instead of an error.
         let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));
         Ok(Ran {
             is_fresh: other.is_none(),

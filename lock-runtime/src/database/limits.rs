@@ -67,11 +67,13 @@ pub(super) fn no_answer(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
-/// Waits for a connection. If the call `is_queued` behind others, it goes to the end of the pool's queue once, at a random time. `wait` returns
-/// `None` after its time. Any other wait is not interrupted, because its connection may be slow to open.
+/// Waits for a connection, for at most `limit`. `wait` returns `None` after the time that it is given.
 ///
-/// With equal limits, each caller of an overloaded pool would give up just when it gets its connection. The pool then closes that
-/// connection, and serves no call at all. The random time is exponential, so the first caller has time left in any overload.
+/// In an overloaded pool, each caller reaches the front of the queue just when its time ends. It gives up, the pool closes the
+/// connection that it had picked, and no call is served. So a call that `is_queued` leaves the queue once, at a random time, and
+/// joins it again. Then the times of the callers differ, and the one at the front has time left.
+///
+/// A call that is not queued waits in one piece, because its connection may be slow to open.
 pub(super) async fn in_two_waits<T, F: Future<Output = Option<T>>>(
     limit: Duration,
     is_queued: bool,

@@ -13,7 +13,7 @@ pub(super) struct Statements {
     ///
     /// A row stays for a week. That time is rounded up to an hour, so its index rarely changes.
     pub(super) claim: &'static str,
-    /// The same after [`Dialect::begin_holding`]. It also takes the milliseconds for which the transaction may pause. When it has all
+    /// The claim after [`Dialect::begin_holding`]. It also takes the milliseconds for which the transaction may pause. When it has all
     /// rows, it restores the user's `lock_timeout`.
     pub(super) hold: &'static str,
     /// Takes the keys, the key of the receipt, the receipt or nothing, its milliseconds, and the owner. Returns the number of rows

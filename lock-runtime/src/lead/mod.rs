@@ -100,7 +100,7 @@ impl Lead {
         }
     }
 
-    /// The same as [`run`](Self::run) for a method that takes `&self` and the [`Term`]. `value` may also be in an `Arc`.
+    /// [Runs](Self::run) a method that takes `&self` and the [`Term`]. `value` may also be in an `Arc`.
     ///
     /// ```
     /// # use std::time::Duration;

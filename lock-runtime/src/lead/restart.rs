@@ -55,7 +55,7 @@ impl RestartingLead {
         Self(self.0.graceful())
     }
 
-    /// The same as [`Lead::run`], but only a task that succeeds ends it. It returns the value inside `Ok`.
+    /// [Runs](Lead::run) the task on one replica, until it succeeds. It returns the value inside `Ok`.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl RestartingLead {
         }
     }
 
-    /// The same as [`run`](Self::run) for a method, as in [`Lead::run_with`].
+    /// [Runs](Self::run) a method, as in [`Lead::run_with`].
     ///
     /// # Errors
     ///

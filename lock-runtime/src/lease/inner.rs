@@ -141,7 +141,7 @@ impl LeaseInner {
         Ok(left)
     }
 
-    /// The same for the renewer. A function that a shutdown could not stop keeps its lock.
+    /// The remaining time, without regard to a shutdown. So a function that a shutdown could not stop keeps its lock.
     pub(super) fn left_for_renewer(&self) -> Result<Duration, End> {
         let now = self.quorum.runtime.now();
         loop {
@@ -329,7 +329,7 @@ impl LeaseInner {
         let is_alone = state.grants.len() == 1 && success.is_none();
         let may_go_on = is_held && state.failed_renewal.is_empty() && is_alone;
         let releases = state.grants.into_iter().map(|(turn, mut grant)| {
-            // It has no fencing token for a record, and the next caller may need a real lock.
+            // No node has this lock, so there is nothing to release or to hand over.
             if !grant.was_granted {
                 drop((grant, turn));
                 return None;

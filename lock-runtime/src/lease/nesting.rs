@@ -20,7 +20,7 @@ pub(super) struct Nesting {
     points_before: u64,
     /// The number of its point of no return, or zero.
     point: AtomicU64,
-    /// Its body only waits for an earlier attribute of the same function, which can no longer be stopped.
+    /// An attribute above this one is committing, or has passed its point of no return. So this lock only passes the outcome on.
     delivers: AtomicBool,
     /// The functions inside this one that have begun a commit, and have not returned.
     commits: AtomicUsize,

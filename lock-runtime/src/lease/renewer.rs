@@ -109,7 +109,7 @@ pub(super) type Ticket = u64;
 struct Queue {
     /// All leases that are not released, and when to look at them.
     leases: HashMap<Ticket, (Arc<LeaseInner>, Instant)>,
-    /// The same, without the leases that were lost.
+    /// When the leases that are not lost are due.
     due: BTreeSet<(Instant, Ticket)>,
     has_task: bool,
     /// When the task looks next.

@@ -183,7 +183,7 @@ impl LocalQueue {
         self.join_as(&mut None, key, needs, until, now)
     }
 
-    /// The same for a caller that may come back. With its number, it is before all callers that came later.
+    /// Joins the queue for a caller that may come back. With its number, it is before all callers that came later.
     pub(crate) fn join_as(
         self: &Arc<Self>,
         number: &mut Option<u64>,

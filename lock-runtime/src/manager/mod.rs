@@ -343,7 +343,7 @@ impl LockManager {
     ///
     /// # Errors
     ///
-    /// The same as for [`clear_last_run`](Self::clear_last_run).
+    /// The errors of [`clear_last_run`](Self::clear_last_run).
     pub async fn clear_result(&self, key: impl Into<LockKey>) -> Result<(), LockError> {
         admin::clear(
             &self.inner.quorum,

@@ -37,7 +37,7 @@ impl Watches {
         }
     }
 
-    /// The same for all permits of a lock, in their order.
+    /// Watches all permits of a lock, in their order.
     pub(crate) fn watch_permits(self: &Arc<Self>, keys: &[Arc<str>]) -> Vec<Watch> {
         let names = keys
             .iter()

@@ -113,7 +113,7 @@ pub(crate) struct Remembering {
 /// Stands for a TTL that was not set. An `Option` would need another value after the check, and a flag would enlarge each guarded future.
 const NO_TTL: Duration = Duration::new(u64::MAX, 1);
 
-/// The patience of `wait = forever`.
+/// The longest time for which a call waits for the database, even with `wait = forever`.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
 /// The room for a fencing token on a node.
@@ -208,7 +208,7 @@ impl LockOptions {
         self.schedule.map(|schedule| Lookup::Job(schedule.job()))
     }
 
-    /// The same for one of its keys.
+    /// What the nodes look for at one of its keys.
     pub(crate) fn lookup_at(&self, key: &LockKey) -> Option<Lookup> {
         self.lookup()
             .filter(|_| self.keys.len() == 1 || *key == self.first_key())

@@ -55,7 +55,7 @@ pub(super) struct History {
     pub(super) clearings: BTreeSet<u64>,
     /// By token and node: when the node first confirmed the result.
     confirmed: Times,
-    /// The same, and also when the node got the result as a chosen one, which it must not refuse.
+    /// When the node stored the result. That includes a chosen one, which it must not refuse.
     stored: Times,
 }
 

@@ -39,7 +39,7 @@ pub struct Stop;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Remembered<T> {
-    /// The same for all calls with this key.
+    /// The value, which all calls with this key share.
     pub value: T,
     /// The closure of this call has returned the value. Otherwise, it is a stored one.
     pub is_fresh: bool,
@@ -98,7 +98,7 @@ impl LockRequest {
 }
 
 impl<C> LockRequest<Remember<C>> {
-    /// The same key with another request gives [`LockError::Conflict`]. Only a SHA-256 of the request is stored. The
+    /// A call with this key and another request gets [`LockError::Conflict`]. Only a SHA-256 of the request is stored. The
     /// order of a map does not matter, but the order of a set does: use a `BTreeSet`.
     ///
     /// Requests are only compared if both calls have one. A new field changes the hash, unless `skip_serializing_if` omits it.

@@ -64,7 +64,7 @@ impl<D, R> TransactionRequest<D, R> {
         self
     }
 
-    /// The same as [`LockRequest::redis_is_optional`].
+    /// Lets the call work while Redis is down. See [`LockRequest::redis_is_optional`].
     pub fn redis_is_optional(mut self) -> Self {
         self.request = self.request.redis_is_optional();
         self

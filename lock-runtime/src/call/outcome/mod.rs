@@ -189,7 +189,7 @@ impl<T> Ran<T> {
 }
 
 impl<T, E> Ran<Result<T, E>> {
-    /// The same with `on_replay`.
+    /// The output. If it is the value of another run, `on_replay` has changed it.
     pub fn with_replay(
         ran: Result<Self, LockError>,
         on_replay: impl FnOnce(T) -> T,

@@ -128,7 +128,7 @@ impl<S: Session> Store for Transaction<S> {
 fn warn_of_missing_receipt(lease: &LeaseInner) {
     let options = &lease.options;
     let all = lease.chain().skip(1).map(|lease| &lease.options);
-    // A function with its result in the table books its work like this.
+    // A function with `database` alone usually books its work in an inner transaction, so that gets no warning.
     let mut all = all.filter(|outer| outer.storage != Storage::Table);
     if !receipt::is_written(options)
         && let Some(outer) = all.find(|outer| outer.remember.is_some() || outer.is_job())

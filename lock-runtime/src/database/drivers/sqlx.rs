@@ -31,7 +31,7 @@ impl<P: Database<Session: Prepares>> Database for Unprepared<'_, P> {
     }
 }
 
-/// The same with its own handle of the pool.
+/// An [`Unprepared`] that owns a handle of its pool.
 #[derive(Debug)]
 pub struct UnpreparedPool<P>(P);
 

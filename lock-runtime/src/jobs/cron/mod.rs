@@ -52,7 +52,7 @@ pub struct Cron {
 pub struct CronError(String);
 
 impl Cron {
-    /// The same expression in another zone than UTC, or than that of its `CRON_TZ`.
+    /// Reads the expression in another zone than UTC, or than that of its `CRON_TZ`.
     ///
     /// # Errors
     ///

@@ -85,7 +85,7 @@ impl LockManager {
         self.repeat_as(std::any::type_name::<F>(), call)
     }
 
-    /// The same as [`repeat`](Self::repeat) for a method that takes `&self`. `value` may also be in an `Arc`.
+    /// [Repeats](Self::repeat) a job that is a method and takes `&self`. `value` may also be in an `Arc`.
     ///
     /// ```
     /// use lock_runtime::{LockError, LockManager, distributed_lock};

@@ -84,7 +84,7 @@ impl MemoryNode {
         }
     }
 
-    /// The same node as another process sees it. A test can cut that connection.
+    /// This node, as another process sees it. A test can cut that connection.
     #[cfg(all(test, feature = "cron"))]
     pub(crate) fn connection(&self) -> Self {
         Self {

@@ -83,7 +83,7 @@ pub(crate) enum Recall {
     },
     /// It grants the lock even if it has a result, or if its memory is full.
     IgnoreResult,
-    /// The same, even if the result is unreadable.
+    /// An operator takes the lock in spite of a result, even an unreadable one.
     Clear,
 }
 

@@ -51,7 +51,7 @@ impl Block {
         }
     }
 
-    /// The same block without the tokens below `first`. It has at least one token.
+    /// This block without the tokens below `first`. It has at least one token.
     pub(crate) fn moved_to(self, first: u64) -> Self {
         let last = self.last.max(first);
         Self { first, last }

@@ -15,7 +15,7 @@ use crate::telemetry::{Failure, NodeState};
 /// How often the state of a node is recorded.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The same until its vote counts for the first time. The service is ready then, and its nodes should be visible.
+/// The pause between two looks at a node, until its vote counts for the first time. The service is ready then, and its nodes should be visible.
 const FIRST_LOOK: Duration = Duration::from_millis(50);
 
 /// For at most five seconds.

@@ -60,7 +60,7 @@ impl DiagnosedNode {
         self.can_vote() && self.all_servers(true, has_vote)
     }
 
-    /// The same, but ignores a restart.
+    /// Whether it votes, or will vote once the wait after a restart is over.
     fn can_vote(&self) -> bool {
         self.all_servers(true, |facts| {
             lacks(facts).is_none() && facts.refuses_writes.is_none() && facts.has_replicas()
@@ -146,7 +146,7 @@ struct Findings {
 }
 
 impl Findings {
-    /// The same finding about several nodes is reported once. `node`: `None` for the whole deployment.
+    /// Adds a finding. If several nodes have it, it is reported once. `node`: `None` for the whole deployment.
     fn add(
         &mut self,
         node: Option<&Arc<str>>,

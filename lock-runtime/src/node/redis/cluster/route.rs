@@ -50,7 +50,7 @@ impl Servers {
         Ok(self.shares(prefix))
     }
 
-    /// The same, as far as they are known.
+    /// The servers that have the keys with this prefix, as far as they are known.
     pub(in crate::node::redis) fn shares(&self, prefix: &str) -> Vec<Share> {
         match self {
             Self::One(server) => vec![Share {

@@ -98,7 +98,7 @@ pub(super) enum Pair {
     Remaining,
     /// A release with `DELEX` (Redis 8.4 and later), and `DEL` of the flag of waiting processes.
     Delex,
-    /// The same with `DELIFEQ` (Valkey 9.0 and later).
+    /// The server compares and deletes with `DELIFEQ` (Valkey 9.0 and later).
     Delifeq,
 }
 

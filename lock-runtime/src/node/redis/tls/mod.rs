@@ -90,7 +90,7 @@ impl Tls {
         self
     }
 
-    /// The same as [`client_files`](Self::client_files), but with the content instead of file names.
+    /// Sets the certificate and the key of the client, from the content of the [files](Self::client_files).
     pub fn client_pem(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         self.client = Some(Client {
             certificate: Source::Pem(Arc::from(certificate.as_ref())),
@@ -113,7 +113,7 @@ impl Tls {
         self
     }
 
-    /// The same as [`pin_file`](Self::pin_file), but with the content instead of a file name.
+    /// Pins the certificate of the server, from the content of the [file](Self::pin_file).
     pub fn pin_pem(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.pin = Some(Source::Pem(Arc::from(pem.as_ref())));
         self
