@@ -4,7 +4,7 @@
 pub const PAGE: &str = include_str!("../../docs/attribute.md");
 
 /// The settings whose pairs are tested without the attribute too.
-const SETTINGS: [&str; 14] = [
+pub const SETTINGS: [&str; 14] = [
     "keys",
     "hold_at_least",
     "max_hold",

@@ -11,6 +11,7 @@ mod deploy;
 mod examples;
 mod harness;
 mod jobs;
+mod judge;
 mod lease;
 mod operators;
 mod pages;
