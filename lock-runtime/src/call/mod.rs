@@ -204,7 +204,10 @@ impl Guard {
         let lease = self.lease().shared();
         let ended = match &output {
             Ok(output) if !is_success(output) => Ended::Failed,
-            Ok(succeeded) => match S::COMMITS.then(|| lease.begin_commit()).flatten() {
+            Ok(succeeded) => match S::COMMITS
+                .then(|| lease.begin_commit(S::ROLLS_BACK))
+                .flatten()
+            {
                 None => Ended::Succeeded(value.write(succeeded, &lease)),
                 Some((lock, end)) => {
                     output = Err(self.report_stop(lock, end));

@@ -1,10 +1,11 @@
 //! From a granted lock to an open transaction, or to the proof that the work is done.
 
 use super::claimed_rows::{Rows, sweep};
+use super::early_ticks::check_ticks;
 use super::failure::{Step, explain};
 use super::limits::{Limits, answered};
-use super::receipt::{self, Done, Stored};
-use super::tries::{Opening, open};
+use super::receipt::{self, Done, Stored, number};
+use super::tries::{Opening, Table, open};
 use super::{Database, DatabaseError, Dialect, Isolation, Session};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
@@ -21,7 +22,11 @@ pub(crate) async fn claim<D: Database>(
     isolation: Option<Isolation>,
     lease: &LeaseInner,
 ) -> Result<Claimed<D::Session>, LockError> {
-    let limits = Limits::of(&lease.quorum, &lease.options);
+    let mut limits = Limits::of(&lease.quorum, &lease.options);
+    // The row of an enclosing lock may be the locked one, and its holder does not do the work of this call.
+    limits
+        .busy_after
+        .take_if(|_| lease.exclusive_chain().nth(1).is_some());
     let (key, claim) = (lease.options.first_key(), Claim { lease, isolation });
     let (mut session, (rows, done)) = open(database, limits, &key, &claim).await?;
     let Some(done) = done else {
@@ -41,9 +46,13 @@ struct Claim<'a> {
 impl Opening for Claim<'_> {
     type Found = (Rows, Option<Result<Done, LockError>>);
 
-    /// The claim is a transaction, so it rolls back if it is dropped. With a receipt that counts, that transaction is still open.
+    /// The claim is a transaction, so it rolls back if it is dropped. With a receipt that counts or an invalid tick, that transaction is still open.
     /// Otherwise, the transaction of the body is open. With `redis = optional`, and in SQLite, the two are the same.
-    async fn once(&self, session: &mut impl Session) -> Result<Self::Found, DatabaseError> {
+    async fn once(
+        &self,
+        session: &mut impl Session,
+        table: &mut Table,
+    ) -> Result<Self::Found, DatabaseError> {
         let (options, dialect) = (&self.lease.options, session.dialect());
         let holds = options.redis_is_optional && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
@@ -54,9 +63,12 @@ impl Opening for Claim<'_> {
             dialect.begin_claim(options.ttl)
         };
         session.begin(begin).await?;
+        table.check(session).await?;
         let answer = rows.claim(session, holds.then_some(options.ttl)).await?;
-        let stored = Stored::of(&answer).filter(|_| receipt::is_written(options));
-        let done = stored.and_then(|stored| stored.proves(options).transpose());
+        let (now, answer) = number(&answer).unwrap_or_default();
+        let stored = Stored::of(answer).filter(|_| receipt::is_written(options));
+        let done = stored.map_or(Ok(None), |stored| stored.proves(options));
+        let done = check_ticks(self.lease, now, done).transpose();
         if let (None, Some(begin), false) = (&done, dialect.begin(self.isolation), holds) {
             session.commit_and_begin(begin).await?;
         }

@@ -31,7 +31,7 @@ pub(crate) struct Rows {
 /// Why the rows cannot get their receipt.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NotOurs {
-    /// A row has another owner, or is missing.
+    /// A row has another owner or a new result, or is missing.
     Claimed,
     /// The name of the table now means another table.
     OtherTable,
@@ -44,10 +44,11 @@ impl Rows {
     pub(super) fn of(lease: &LeaseInner) -> Result<Self, DatabaseError> {
         let failed =
             |error| DatabaseError::new(None, format!("cannot create a random owner: {error}"));
-        // The holders of other permits run at the same time, and must not displace this claim.
-        let exclusive = lease.chain().filter(|it| it.options.permits.is_none());
         Ok(Self {
-            keys: exclusive.flat_map(LeaseInner::prefixed_keys).collect(),
+            keys: lease
+                .exclusive_chain()
+                .flat_map(LeaseInner::prefixed_keys)
+                .collect(),
             own: lease.options.first_key().prefixed(&lease.quorum.prefix),
             owner: lease.quorum.new_owner().map_err(failed)?,
             table: Vec::new(),
@@ -62,7 +63,7 @@ impl Rows {
         self.keys.len()
     }
 
-    /// Becomes the owner of all rows. Returns `-`, or the remaining milliseconds of the receipt, a space and the receipt.
+    /// Becomes the owner of all rows. Returns the time of the database, a space, and then `-` or the answer of the receipt.
     ///
     /// `longest_pause`: the body continues this transaction in PostgreSQL, which ends it after such a pause.
     pub(super) async fn claim(

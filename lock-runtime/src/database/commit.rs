@@ -3,7 +3,7 @@
 use super::claimed_rows::{NotOurs, Rows};
 use super::failure::{Cause, FIX_SETTINGS, Step, explain, refused};
 use super::limits::{Limits, answered};
-use super::{DatabaseError, Session, receipt};
+use super::{DatabaseError, Session, early_end, receipt};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, Loss};
@@ -40,10 +40,15 @@ pub(crate) async fn commit(
 
 pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
     let limits = Limits::of(&lease.quorum, &lease.options);
-    let rolled_back = limits.limited(session.rollback()).await;
+    let rolled_back = match early_end::is_proven(session, lease).await {
+        Ok(true) => return early_end::leave_mark(session, lease).await,
+        // After a timeout, a rollback would wait as long again.
+        Err(error) if Cause::of(&error) == Cause::Down => Err(error),
+        Ok(false) | Err(_) => answered(limits.limited(session.rollback()).await, session),
+    };
     let name = lease.options.name;
     // The body has returned the error of its driver, which does not name our limit.
-    if let Err(error) = answered(rolled_back, session)
+    if let Err(error) = rolled_back
         && may_have_paused(lease, &error)
         && let Some(left_out) = CALL_LINES.may_log(name, "paused")
     {
@@ -86,5 +91,4 @@ fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
 
 const ENDED: &str = "its transaction has ended early, or its settings were reset, so a part of its work may be committed. \
     Return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`";
-const CLAIMED: &str =
-    "a later call has claimed it in the database, or its row was deleted, so it was rolled back";
+const CLAIMED: &str = "a later call has claimed it in the database or has stored its result, or its row was deleted, so it was rolled back";

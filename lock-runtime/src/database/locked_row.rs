@@ -8,7 +8,7 @@ use super::failure::{Step, explain, refused};
 use super::limits::{Limits, answered};
 use super::receipt::{Stored, number};
 use super::statements::{DELETE_NOTHING, Receipts};
-use super::tries::{Opening, open};
+use super::tries::{Opening, Table, open};
 use super::{Database, DatabaseError, Session};
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -162,13 +162,18 @@ impl<'a> Query<'a> {
 impl Opening for Query<'_> {
     type Found = Vec<u8>;
 
-    async fn once(&self, session: &mut impl Session) -> Result<Vec<u8>, DatabaseError> {
+    async fn once(
+        &self,
+        session: &mut impl Session,
+        table: &mut Table,
+    ) -> Result<Vec<u8>, DatabaseError> {
         let dialect = session.dialect();
         if let Some(name) = self.sweeps {
             sweep(session, name, 1).await?;
         }
         if let Some(ttl) = self.begins {
             session.begin(dialect.begin_claim(ttl)).await?;
+            table.check(session).await?;
         }
         let answer = session.query((self.sql)(dialect.receipts()), self.parameters);
         Ok(answer.await?.unwrap_or_default())

@@ -10,6 +10,8 @@ pub(crate) mod commit;
     feature = "sqlx-09"
 ))]
 pub(crate) mod drivers;
+mod early_end;
+mod early_ticks;
 pub(crate) mod failure;
 pub(crate) mod given;
 pub(crate) mod limits;

@@ -7,14 +7,19 @@
 //! | `1 novalue <request> <reason>` | the same, if it has no transaction and its value cannot be stored |
 //! | `1 mark <request> <life in milliseconds> <owner>` | a point of no return. A pinned mark has the owner `-`. |
 //!
-//! `<request>` is a hash, or `-`.
+//! `<request>` is a hash, or `-`. The life of a run with `cron` has a `+`, and is 400 days longer than the time to the next due time.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
 use crate::options::LockOptions;
+use crate::quorum::Schedule;
 use crate::token::LockOwner;
+use crate::util::wall_clock::{after, span};
+
+/// How long the table keeps the receipt of a tick that is a time. It covers a yearly job.
+const TIME_LIFE: Duration = Duration::from_secs(400 * 24 * 3600);
 
 /// The proof that the work of a call is done.
 pub(crate) enum Done {
@@ -28,10 +33,6 @@ pub(crate) enum Receipt {
 }
 
 #[derive(Clone)]
-#[cfg_attr(
-    not(feature = "remember"),
-    allow(dead_code, reason = "it is for results")
-)]
 pub(crate) struct Mark {
     pub(super) request_hash: Option<Box<[u8]>>,
     pub(crate) age: Duration,
@@ -41,7 +42,6 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    #[cfg(feature = "remember")]
     pub(super) fn text(&self) -> Vec<u8> {
         let life = self.age.saturating_add(self.left).as_millis().to_string();
         let hash = self.request_hash.as_deref().unwrap_or(b"-");
@@ -64,7 +64,13 @@ fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
     let schedule = options
         .schedule
         .filter(|schedule| schedule.period().is_none())?;
-    Some((schedule.job().tick, schedule.job().life))
+    let (job, is_time) = (schedule.job(), schedule.due().is_some());
+    let life = match schedule {
+        Schedule::Cron(window) => TIME_LIFE.saturating_add(span(window.due, window.next)),
+        _ if is_time => job.life.max(TIME_LIFE),
+        _ => job.life,
+    };
+    Some((job.tick, life))
 }
 
 /// Whether a commit of this call leaves a receipt.
@@ -79,7 +85,8 @@ pub(super) fn write(
     json: Option<Vec<u8>>,
 ) -> (Vec<u8>, Duration) {
     if let Some((tick, life)) = tick(options) {
-        let head = format!("1 run {tick} {} ", life.as_millis());
+        let sign = if options.cron.is_some() { "+" } else { "" };
+        let head = format!("1 run {tick} {sign}{} ", life.as_millis());
         return ([head.as_bytes(), owner].concat(), life);
     }
     let result = json.map(|json| result(options, &Ok(json)));
@@ -152,12 +159,14 @@ impl Stored {
             b"run" => {
                 let (tick, rest) = number(rest)?;
                 let (life, owner) = number(rest)?;
+                let next_due =
+                    Duration::from_millis(tick.saturating_add(life)).saturating_sub(TIME_LIFE);
                 Some(Receipt::Done(Done::Run(LastRun {
                     age: age(life),
                     owner: LockOwner(owner.into()),
                     tick,
                     due_in: None,
-                    next_due: None,
+                    next_due: rest.starts_with(b"+").then(|| after(UNIX_EPOCH, next_due)),
                 })))
             }
             _ => None,

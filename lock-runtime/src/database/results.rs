@@ -191,10 +191,8 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     async fn delete_own_mark(&self, limits: Limits<'_>) -> Result<(), LockError> {
         match self.lock(limits, None).await? {
             (row, Has::Mark(mark)) if mark.owner.as_ref() == self.owner.get() => row.clear().await,
-            (row, _) => {
-                row.leave().await;
-                Ok(())
-            }
+            // An earlier try may have deleted the mark, and a failover could still lose that commit.
+            (row, _) => row.confirm().await,
         }
     }
 

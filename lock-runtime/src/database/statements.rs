@@ -8,8 +8,8 @@ use super::{Dialect, Isolation};
 /// The statements of one dialect. In PostgreSQL, *keys* are all keys in hexadecimal digits, with commas between them. In
 /// SQLite, a statement takes one key.
 pub(super) struct Statements {
-    /// Takes the keys, the owner, and the key of the receipt. Returns the id of the table, a space, and then `-` or the remaining
-    /// milliseconds of the receipt, a space and the receipt.
+    /// Takes the keys, the owner, and the key of the receipt. Returns the id of the table, the time, and then `-` or the remaining
+    /// milliseconds of the receipt and the receipt. Spaces are between them.
     ///
     /// A row stays for a week. That time is rounded up to an hour, so its index rarely changes.
     pub(super) claim: &'static str,
@@ -18,6 +18,9 @@ pub(super) struct Statements {
     pub(super) hold: &'static str,
     /// Takes the keys, the key of the receipt, the receipt or nothing, its milliseconds, and the owner. Returns the number of rows
     /// that still had this owner, and the id of the table. The word `open` follows if [`Dialect::begin`] has begun this transaction.
+    ///
+    /// A row does not count if it has a result, which a function without `transaction` has stored since the claim. A mark is
+    /// replaced, because this transaction may be the booking of that charge.
     ///
     /// It is an upsert, because an `UPDATE` takes predicate locks under `SERIALIZABLE`. Then unrelated keys would fail.
     pub(super) end: &'static str,
@@ -58,7 +61,9 @@ macro_rules! postgres_claim {
             "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms) ",
             "RETURNING key, receipt, receipt_ends_ms - ",
             postgres_now!(),
-            " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ', 'UTF8') || ",
+            " AS life) SELECT convert_to('lock_claims_v1'::regclass::oid || ' ' || ",
+            postgres_now!(),
+            " || ' ', 'UTF8') || ",
             "CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END FROM claimed WHERE key = $3",
         )
     };
@@ -85,7 +90,10 @@ macro_rules! postgres {
                 "expires_ms = CASE WHEN claim.key = $2 THEN GREATEST(claim.expires_ms, ",
                 postgres_now!(),
                 " + encode($4, 'escape')::bigint) ELSE claim.expires_ms END ",
-                "WHERE claim.owner = $5 AND current_setting('lock_runtime.transaction', true) = 'open' RETURNING owner) ",
+                "WHERE claim.owner = $5 AND current_setting('lock_runtime.transaction', true) = 'open' ",
+                "AND (claim.key = $2 AND length($3) > 0 AND substr(claim.receipt, 1, 8) IN ('1 result', '1 novalu') AND claim.receipt_ends_ms > ",
+                postgres_now!(),
+                ") IS NOT TRUE RETURNING owner) ",
                 "SELECT convert_to(concat_ws(' ', count(*), 'lock_claims_v1'::regclass::oid, current_setting('lock_runtime.transaction', true)), 'UTF8') ",
                 "FROM ended WHERE owner = 'ended'",
             ),
@@ -139,11 +147,13 @@ const SQLITE_CLAIM: &str = concat!(
     sqlite_now!(),
     " / 3600000 + 169) * 3600000) ",
     "ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = MAX(claim.expires_ms, excluded.expires_ms) ",
-    "RETURNING CAST(CASE WHEN key <> $3 THEN '' WHEN receipt_ends_ms > ",
+    "RETURNING CAST(CASE WHEN key <> $3 THEN '' ELSE 'main ' || ",
     sqlite_now!(),
-    " THEN 'main ' || (receipt_ends_ms - ",
+    " || ' ' || CASE WHEN receipt_ends_ms > ",
     sqlite_now!(),
-    ") || ' ' || receipt ELSE 'main -' END AS BLOB)",
+    " THEN (receipt_ends_ms - ",
+    sqlite_now!(),
+    ") || ' ' || receipt ELSE '-' END END AS BLOB)",
 );
 
 const SQLITE_BEGIN: &str = "BEGIN IMMEDIATE";
@@ -237,6 +247,12 @@ const SQLITE_RECEIPTS: Receipts = Receipts {
         " AND CAST(substr(receipt, 1, 6) AS TEXT) IN ('1 mark', '1 run ') ORDER BY key LIMIT 1000)",
     ),
 };
+
+/// Takes the lock of the table that each write takes.
+pub(super) const SHARE_TABLE: &str = "LOCK TABLE lock_claims_v1 IN ROW EXCLUSIVE MODE";
+
+/// Fails with `25P01` if the connection is in no transaction.
+pub(super) const NEEDS_TRANSACTION: &str = "SAVEPOINT lock_runtime";
 
 /// Needs the permission to delete, and deletes nothing.
 pub(super) const DELETE_NOTHING: &str = "DELETE FROM lock_claims_v1 WHERE 1 = 0";

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::failure::{Cause, Step, explain, lacks_policy};
 use super::limits::{Limits, answered, in_two_waits, no_answer, pause, within};
-use super::statements::LACKS_POLICY;
+use super::statements::{LACKS_POLICY, SHARE_TABLE};
 use super::{Database, DatabaseError, Dialect, Session};
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -31,7 +31,29 @@ pub(super) trait Opening: Sync {
     fn once(
         &self,
         session: &mut impl Session,
+        table: &mut Table,
     ) -> impl Future<Output = Result<Self::Found, DatabaseError>> + Send;
+}
+
+/// What a try knows about the table. The error for a locked table is that for a locked row, but only a row has a holder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Table {
+    Unknown,
+    /// The last try has met a lock, so this one finds out which.
+    Suspected,
+    /// This try has its share of the table. So it can only wait for rows.
+    Shared,
+}
+
+impl Table {
+    /// Call it in the transaction, before the statement that locks rows. SQLite has no locks of rows.
+    pub(super) async fn check(&mut self, session: &mut impl Session) -> Result<(), DatabaseError> {
+        if *self == Self::Suspected && session.dialect() == Dialect::Postgres {
+            session.query(SHARE_TABLE, &[]).await?;
+            *self = Self::Shared;
+        }
+        Ok(())
+    }
 }
 
 /// `key` is for the error.
@@ -48,6 +70,7 @@ pub(super) async fn open<D: Database, O: Opening>(
     let failed = |error| explain(key.clone(), Step::Begin, &error);
     let longest = limits.busy_after.map(|_| LONGEST_PAUSE_FOR_LOCK);
     let mut backoff = Backoff::new(PAUSE.0, longest.unwrap_or(PAUSE.1));
+    let mut table = Table::Unknown;
     loop {
         let limit = patience.saturating_sub(quorum.runtime.since(began)) + TIME_TO_ANSWER;
         let connect = |time| within(quorum, time, database.connect());
@@ -64,7 +87,7 @@ pub(super) async fn open<D: Database, O: Opening>(
                 // It waits for its own busy timeout.
                 Dialect::Sqlite => patience,
             };
-        let error = match within(quorum, limit, opening.once(&mut session)).await {
+        let error = match within(quorum, limit, opening.once(&mut session, &mut table)).await {
             Some(Ok(found)) => return Ok((session, found)),
             Some(Err(error)) => error,
             None => {
@@ -97,7 +120,7 @@ pub(super) async fn open<D: Database, O: Opening>(
         let waited = quorum.runtime.since(began);
         let left = patience.saturating_sub(waited);
         let is_busy = |wait| match cause {
-            Cause::Locked => waited >= wait || left.is_zero(),
+            Cause::Locked => table == Table::Shared && (waited >= wait || left.is_zero()),
             // The holder has committed after the snapshot of this try, so the next try may find the rows free.
             Cause::Contention => left.is_zero(),
             _ => false,
@@ -112,9 +135,16 @@ pub(super) async fn open<D: Database, O: Opening>(
                 votes: Vec::new(),
             });
         }
-        if !may_repeat || left.is_zero() {
+        let may_be_busy = cause == Cause::Locked && limits.busy_after.is_some();
+        // Even a call whose time is over finds out whether it is busy.
+        if !may_repeat || left.is_zero() && !(may_be_busy && table == Table::Unknown) {
             return Err(failed(error));
         }
+        table = if may_be_busy {
+            Table::Suspected
+        } else {
+            Table::Unknown
+        };
         pause(quorum, backoff.next().min(left)).await;
     }
 }

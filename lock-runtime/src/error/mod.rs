@@ -213,7 +213,8 @@ pub enum LockError {
         reason: Arc<str>,
     },
 
-    /// An earlier call has passed its [point of no return](crate::Lease::point_of_no_return), and has no result. Its work may be done.
+    /// An earlier call has passed its [point of no return](crate::Lease::point_of_no_return) or has ended its transaction early, and has no result.
+    /// Its work may be done.
     #[non_exhaustive]
     InDoubt {
         /// The lock.

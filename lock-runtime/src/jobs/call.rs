@@ -94,6 +94,11 @@ pub(crate) async fn acquire_around(
 /// `None`: the call is in no other job.
 fn begin_inside_job(manager: &ManagerInner, options: &mut LockOptions) -> Option<InnerCall> {
     let inner_call = InnerCall::begin(options)?;
+    if let Some(schedule) = &mut options.schedule {
+        inner_call
+            .enclosing()
+            .for_each(|outer| schedule.outlast(outer));
+    }
     // The holder may be an earlier run of the outer job that was killed. Its last renewal may still have been on its way.
     let margin = drift(options.ttl).saturating_add(manager.quorum.node_timeout);
     let least = options.ttl.saturating_add(margin);

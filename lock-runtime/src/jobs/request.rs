@@ -44,7 +44,8 @@ impl LockRequest {
     /// the job is due.
     ///
     /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the job has succeeded for this tick or a later one. This holds for
-    /// eight days after the run, and for a week after each such call.
+    /// eight days after the run, and for a week after each such call. Inside another job, a time lasts as long as the record of that job.
+    /// With a transaction, a time lasts for 400 days.
     ///
     /// With [`wait`](Self::wait), other processes stand by while the job runs. If its process
     /// dies, one of them runs the job for the same tick.

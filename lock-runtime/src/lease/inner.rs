@@ -43,8 +43,8 @@ pub(crate) struct LeaseInner {
     is_released: AtomicBool,
     /// The function has succeeded.
     has_succeeded: AtomicBool,
-    /// The function has not run, because another transaction had its rows.
-    pub(crate) found_rows_busy: AtomicBool,
+    /// The function has not begun, because the database was away, had its rows locked, or has refused its tick.
+    pub(crate) waits_for_database: AtomicBool,
     /// A function runs under it. Only its end releases the locks.
     is_guarded: AtomicBool,
     /// That function, and the functions that it has called and that finish in tasks of their own.
@@ -113,7 +113,7 @@ impl LeaseInner {
             }),
             is_released: AtomicBool::new(false),
             has_succeeded: AtomicBool::new(false),
-            found_rows_busy: AtomicBool::new(false),
+            waits_for_database: AtomicBool::new(false),
             is_guarded: AtomicBool::new(false),
             functions: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
@@ -331,6 +331,9 @@ impl LeaseInner {
         let releases = state.grants.into_iter().map(|(turn, mut grant)| {
             // No node has this lock, so there is nothing to release or to hand over.
             if !grant.was_granted {
+                if let Some(schedule) = success {
+                    self.quorum.record_later(grant.key.clone(), schedule);
+                }
                 drop((grant, turn));
                 return None;
             }

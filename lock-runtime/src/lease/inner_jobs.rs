@@ -64,6 +64,11 @@ impl InnerCall {
         })
     }
 
+    /// The schedules of the enclosing jobs.
+    pub(crate) fn enclosing(&self) -> impl Iterator<Item = Schedule> {
+        self.around.jobs().filter_map(|job| job.options.schedule)
+    }
+
     /// The enclosing jobs do not have to run again for this call.
     pub(crate) fn settle(self) {
         for (job, is_listed) in self.around.jobs().zip(self.is_listed) {

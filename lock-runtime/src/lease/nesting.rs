@@ -45,6 +45,11 @@ impl LeaseInner {
         successors(Some(self), |lease| lease.nesting.outer.as_deref())
     }
 
+    /// The part of the chain whose rows a transaction claims. The holders of other permits run at the same time, and must not displace it.
+    pub(crate) fn exclusive_chain(&self) -> impl Iterator<Item = &Self> {
+        self.chain().filter(|lease| lease.options.permits.is_none())
+    }
+
     /// The locks of the later attributes of its function.
     fn stacked(&self) -> impl Iterator<Item = &Self> {
         let around = self.chain().skip(1);
@@ -82,8 +87,9 @@ impl LeaseInner {
         }
     }
 
-    /// Tells the locks around it that a commit begins. Returns one of them if it has stopped the function before.
-    pub(crate) fn begin_commit(&self) -> Option<(&Self, End)> {
+    /// Tells the locks around it that a commit begins. Returns one of them if it has stopped the function before. Work that
+    /// cannot be rolled back is stored even then, because a retry would repeat it.
+    pub(crate) fn begin_commit(&self, rolls_back: bool) -> Option<(&Self, End)> {
         self.nesting.outer.as_ref()?;
         self.deliver();
         let function = self.stacked().last().unwrap_or(self);
@@ -92,7 +98,7 @@ impl LeaseInner {
             lease.nesting.commits.fetch_add(1, SeqCst);
         }
         fence(SeqCst);
-        let mut around = self.chain().skip(1);
+        let mut around = self.chain().skip(1).filter(|_| rolls_back);
         let stopped = around.find_map(|lock| Some((lock, self.is_stopped_by(lock)?)));
         if stopped.is_some() {
             function.returned();

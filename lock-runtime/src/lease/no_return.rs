@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 
-use super::{Lease, LeaseInner};
+use super::{Lease, LeaseInner, current};
 use crate::error::LockError;
 use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, report};
 
@@ -21,6 +21,8 @@ pub(crate) struct NoReturn {
     /// The function has said that nothing has happened.
     has_given_up: AtomicBool,
     is_taken_back: AtomicBool,
+    /// Its transaction cannot commit after an enclosing function has written a mark, or keeps that function from writing one.
+    excludes_marks: AtomicBool,
     table: OnceLock<AssertUnwindSafe<Arc<dyn MarkTable>>>,
 }
 
@@ -40,6 +42,9 @@ impl fmt::Debug for dyn MarkTable {
 }
 
 const GIVEN_UP: &str = "`point_of_no_return` cannot follow `nothing_happened`; return an error, and call the function again";
+
+const IN_TRANSACTION: &str = "`point_of_no_return` cannot write its mark inside a transaction with `isolation` or `redis = optional`, or one of SQLite. \
+    Pass the point first, and then call the function with `transaction`";
 
 impl Lease {
     /// Call this just before a step that must not be repeated, such as a charge at a provider that does not detect repeats. For the
@@ -79,7 +84,7 @@ impl Lease {
     /// - [`LockError::Busy`] if another function has stored its result in the table meanwhile. A retry gets that result.
     /// - [`LockError::Conflict`] if the mark in the table is for another `request`.
     /// - [`LockError::InvalidCall`] without `remember`, with `on_cancel = stop`, `redis = optional` or several keys, or after
-    ///   [`nothing_happened`](Self::nothing_happened).
+    ///   [`nothing_happened`](Self::nothing_happened). Also inside an inner transaction with `isolation` or `redis = optional`, or in SQLite.
     ///
     /// A second call in the same function returns the same outcome.
     pub async fn point_of_no_return(&self) -> Result<(), LockError> {
@@ -126,6 +131,9 @@ impl Lease {
         if let Some(reason) = inner.options.refuses_mark() {
             return Err(inner.invalid(reason));
         }
+        if inner.no_return.table.get().is_some() && inner.runs_transaction_that_excludes_marks() {
+            return Err(inner.invalid(IN_TRANSACTION));
+        }
         inner.warn_of_mark_in_redis();
         let check_lease = || inner.left().map(drop).map_err(|end| inner.lost_error(end));
         check_lease()?;
@@ -157,6 +165,19 @@ impl LeaseInner {
         self.no_return.table.get_or_init(|| AssertUnwindSafe(table));
     }
 
+    pub(crate) fn exclude_marks(&self) {
+        self.no_return.excludes_marks.store(true, Ordering::Release);
+    }
+
+    /// Whether the code on this thread is in such a transaction, which has claimed the row of this lease.
+    fn runs_transaction_that_excludes_marks(&self) -> bool {
+        let excludes = |lease: &&Arc<Lease>| {
+            lease.0.no_return.excludes_marks.load(Ordering::Acquire)
+                && lease.0.chain().any(|outer| std::ptr::eq(outer, self))
+        };
+        current::find(excludes).is_some()
+    }
+
     /// Whether its key is in doubt unless its function succeeds.
     pub(super) fn leaves_mark(&self) -> bool {
         self.is_past_no_return() && !self.no_return.is_taken_back.load(Ordering::Acquire)
@@ -181,7 +202,7 @@ impl LeaseInner {
         self.no_return.has_asked.load(Ordering::Acquire)
     }
 
-    pub(super) fn report_doubt(&self, reason: &'static str) {
+    pub(crate) fn report_doubt(&self, reason: &'static str) {
         let name = self.options.name;
         self.metrics.result(ResultOutcome::InDoubt);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {

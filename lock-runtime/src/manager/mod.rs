@@ -82,7 +82,9 @@ impl LockManager {
     /// A function with `cron` skips if it is not due. To test it, use [`in_memory_all_due`](Self::in_memory_all_due).
     #[must_use]
     pub fn in_memory() -> Self {
-        Self::in_memory_at(SystemTime::now())
+        Self {
+            inner: Arc::new(embedded_with(&WallClock::starting_now())),
+        }
     }
 
     /// Creates a manager [in memory](Self::in_memory) for which each job is due, at any time of the day. Use it in tests.
@@ -104,7 +106,7 @@ impl LockManager {
     /// ```
     #[must_use]
     pub fn in_memory_all_due() -> Self {
-        let mut inner = embedded_at(SystemTime::now());
+        let mut inner = embedded_with(&WallClock::starting_now());
         inner.all_jobs_are_due = true;
         Self {
             inner: Arc::new(inner),
@@ -116,7 +118,7 @@ impl LockManager {
     #[must_use]
     pub fn in_memory_at(start: SystemTime) -> Self {
         Self {
-            inner: Arc::new(embedded_at(start)),
+            inner: Arc::new(embedded_with(&WallClock::starting_at(start))),
         }
     }
 
@@ -404,8 +406,7 @@ impl LockManager {
     }
 }
 
-fn embedded_at(start: SystemTime) -> ManagerInner {
-    let clock = WallClock::starting_at(start);
+fn embedded_with(clock: &WallClock) -> ManagerInner {
     embedded([(); 5].map(|()| Arc::new(MemoryNode::with_clock(clock.clone()))))
 }
 

@@ -69,6 +69,7 @@ use round::Round;
 use rules::ranking;
 use rules::votes::{Decision, majority};
 use startup::bootstrap;
+use stored::late_records::LateRecords;
 use stored::mark::Withdrawals;
 use stored::reserved_memory::ReservedMemory;
 
@@ -92,6 +93,7 @@ pub(crate) struct Quorum {
     pub(crate) background: Background,
     retries: Retries,
     withdrawals: Withdrawals,
+    late_records: LateRecords,
     tokens: Tokens,
     pub(crate) reserved_memory: ReservedMemory,
     pub(crate) other_processes: OtherProcesses,
@@ -165,6 +167,7 @@ impl Quorum {
             background: Background::default(),
             retries: Retries::new(nodes.len()),
             withdrawals: Withdrawals::new(nodes.len()),
+            late_records: LateRecords::default(),
             nodes,
             node_timeout,
             prefix: prefix.into(),

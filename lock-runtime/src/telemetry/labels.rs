@@ -140,7 +140,7 @@ impl TransactionOutcome {
         Some(match error {
             LockError::DatabaseDown { .. } => Self::NoDatabase,
             LockError::RolledBack { .. } => Self::RolledBack,
-            LockError::TransactionRefused { .. } => Self::Refused,
+            LockError::TransactionRefused { .. } | LockError::InvalidTick { .. } => Self::Refused,
             LockError::CommitUnknown { .. } => Self::Unknown,
             LockError::Lost { .. } => Self::Lost,
             _ => return None,

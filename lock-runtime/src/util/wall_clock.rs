@@ -15,20 +15,45 @@ const STEP_SECONDS: u64 = 10;
 pub(crate) enum WallClock {
     System,
     Given(Arc<dyn Fn() -> SystemTime + Send + Sync>),
-    /// It follows tokio's clock, which a test can pause. The two values are the same moment.
-    Tokio(SystemTime, Instant),
+    /// It follows tokio's clock, which a test can pause. `start` and `at` are the same moment.
+    Tokio {
+        start: SystemTime,
+        at: Instant,
+        /// A test has chosen `start`.
+        is_set: bool,
+    },
 }
 
 impl WallClock {
+    /// The time of a test.
     pub(crate) fn starting_at(start: SystemTime) -> Self {
-        Self::Tokio(start, time::now())
+        let (at, is_set) = (time::now(), true);
+        Self::Tokio { start, at, is_set }
+    }
+
+    pub(crate) fn starting_now() -> Self {
+        let (start, at, is_set) = (SystemTime::now(), time::now(), false);
+        Self::Tokio { start, at, is_set }
+    }
+
+    /// By how much it may be ahead on purpose, because a test has set it or has skipped time.
+    pub(crate) fn advanced_by_test(&self) -> Duration {
+        match self {
+            Self::Tokio { is_set: true, .. } => Duration::MAX,
+            Self::Tokio { .. } => time::now()
+                .into_std()
+                .saturating_duration_since(std::time::Instant::now()),
+            Self::System | Self::Given(_) => Duration::ZERO,
+        }
     }
 
     pub(crate) fn now(&self) -> SystemTime {
         match self {
             Self::System => SystemTime::now(),
             Self::Given(now) => now(),
-            Self::Tokio(start, at) => after(*start, time::now().saturating_duration_since(*at)),
+            Self::Tokio { start, at, .. } => {
+                after(*start, time::now().saturating_duration_since(*at))
+            }
         }
     }
 
@@ -43,7 +68,7 @@ impl WallClock {
         while !left.is_zero() && left <= before {
             // The sleeps of many jobs end at the same moments, so the process wakes once for all of them.
             let later = match self {
-                Self::Tokio(..) => 0,
+                Self::Tokio { .. } => 0,
                 Self::System | Self::Given(_) => {
                     left.as_secs().saturating_sub(1) / STEP_SECONDS * STEP_SECONDS
                 }

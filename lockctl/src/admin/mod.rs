@@ -3,7 +3,9 @@
 mod json;
 mod tools;
 
-use lock_runtime::{Inspection, LockError, LockStatus};
+use std::time::SystemTime;
+
+use lock_runtime::{Inspection, LastRun, LockError, LockStatus};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, NOTHING_DONE, OUTAGE, PROBLEMS, USAGE, print, warn};
@@ -277,13 +279,19 @@ async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Resul
             "no replica can see a request in memory(); set LOCK_NODES to the servers of your services",
         ));
     }
+    let refuse = |last_run: &LastRun| {
+        let fix = "to repeat it, use `rerun` without --now first";
+        nothing_done(&format!(
+            "{key} {last_run}, which is its last due time; {fix}"
+        ))
+    };
+    // Only the database may know this run.
+    let is_current = |run: &&LastRun| run.next_due.is_some_and(|next| SystemTime::now() < next);
+    if let Some(last_run) = lock.last_run.as_ref().filter(is_current) {
+        return Err(refuse(last_run));
+    }
     match tools.locks.request_run(&lock.key).await {
-        Err(LockError::AlreadyDone { last_run, .. }) => {
-            let fix = "to repeat it, use `rerun` without --now first";
-            return Err(nothing_done(&format!(
-                "{key} {last_run}, which is its last due time; {fix}"
-            )));
-        }
+        Err(LockError::AlreadyDone { last_run, .. }) => return Err(refuse(&last_run)),
         requested => requested?,
     }
     tools.locks.shutdown(std::time::Duration::ZERO).await;

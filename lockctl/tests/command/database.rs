@@ -203,3 +203,21 @@ fn a_variable_of_another_program_only_stops_commands_that_read_the_database() {
         assert_eq!(site.assert(&line, 0).0, "\n", "{secret}");
     }
 }
+
+#[tokio::test]
+async fn it_asks_for_no_run_that_only_the_table_knows() {
+    let (site, postgres) = (site(), Postgres::start());
+    postgres.query(CREATE_TABLE);
+    // The next due time is in an hour.
+    postgres.query(
+        "INSERT INTO lock_claims_v1 SELECT 'shop:job', '', convert_to('1 run ' || now || ' +34563600000 pod', 'UTF8'), now + 34563600000, now + 34563600000
+         FROM CAST(extract(epoch FROM now()) * 1000 AS bigint) now",
+    );
+    let ask = format!(
+        "lockctl rerun job --now --yes --database '{}'",
+        postgres.url()
+    );
+    let (_, message) = site.assert(&ask, 2);
+    assert!(message.contains("which is its last due time"), "{message}");
+    assert!(site.json("inspect job", 0)["run_requested_ms"].is_null());
+}

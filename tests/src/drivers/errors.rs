@@ -4,6 +4,7 @@ use super::{COUNTS, Driver, assert_no_warning, book_and, lock, start};
 use crate::processes::Peer;
 use lock_runtime::LockError;
 use lock_runtime::transaction::create_table;
+use std::sync::Arc;
 use std::time::Duration;
 
 async fn assert_fails<D: Driver>(pool: &D::Pool, sql: &'static str, status: u16, text: &str) {
@@ -62,6 +63,33 @@ pub async fn each_fault_of_a_transaction_has_its_error<D: Driver>() {
         .await
         .expect("the pool works again");
     assert_eq!(postgres.query(COUNTS), "1|1");
+}
+
+/// With `remember`, the retry does not repeat the work. After a failed statement, it runs.
+pub async fn a_transaction_that_ends_early_leaves_a_doubt<D: Driver>() {
+    let (postgres, pool) = start::<D>(1).await;
+    let call = |key, sql: &'static str| {
+        let lock = lock(key)
+            .remember(super::HOUR)
+            .transaction(Arc::clone(&pool));
+        lock.run(move |tx, _| {
+            Box::pin(async move {
+                D::execute(tx, super::BOOK.to_owned()).await?;
+                D::execute(tx, sql.to_owned()).await
+            })
+        })
+    };
+    assert!(matches!(
+        call("ended", "COMMIT").await,
+        Err(LockError::Lost { .. })
+    ));
+    assert!(matches!(
+        call("ended", "SELECT 1").await,
+        Err(LockError::InDoubt { .. })
+    ));
+    assert!(matches!(call("failed", "SELECT 1 / 0").await, Ok(Err(_))));
+    assert!(matches!(call("failed", "SELECT 1").await, Ok(Ok(_))));
+    assert_eq!(postgres.query(COUNTS), "2|2");
 }
 
 /// The call is busy, and has used the same connection for all its tries.

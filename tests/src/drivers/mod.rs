@@ -46,6 +46,7 @@ macro_rules! driver_tests {
                 rule::a_commit_waits_for_the_standby
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
+                errors::a_transaction_that_ends_early_leaves_a_doubt
                 errors::a_locked_row_costs_no_connection
             );
         }

@@ -1,6 +1,6 @@
 //! Stores and clears results. `scripts/released` compiles this file with the library of the last release.
 //!
-//! Usage: `results pay KEY CENTS RECEIPT`, or `results clear KEY`.
+//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, or `results job DATABASE_URL KEY`.
 
 use lock_runtime::{LockError, LockManager};
 use std::time::Duration;
@@ -26,6 +26,16 @@ async fn main() {
         }
         [action, key] if action == "clear" => {
             locks.clear_result(key).await.expect("the lock is free");
+        }
+        [action, url, key] if action == "job" => {
+            let db = sqlx::PgPool::connect(url).await.expect("a database");
+            let job = locks.lock(key).ttl(MINUTE).cron("0 0 29 2 *").catch_up(Duration::MAX);
+            let ran = job.transaction(db).run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
+            match ran.await {
+                Ok(_) => println!("runs"),
+                Err(LockError::AlreadyDone { .. }) => println!("skips"),
+                Err(error) => panic!("{error}"),
+            }
         }
         _ => panic!("wrong arguments: {arguments:?}"),
     }

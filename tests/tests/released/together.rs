@@ -19,6 +19,32 @@ fn use_release(command: &mut Command) {
     *command = old;
 }
 
+#[tokio::test]
+async fn each_version_reads_the_receipts_of_the_other() {
+    let postgres = lock_tests::Postgres::start();
+    let db = sqlx::PgPool::connect(&postgres.url()).await.unwrap();
+    lock_runtime::transaction::create_table(&db).await.unwrap();
+    let old = |key| {
+        let mut command = Command::new(released("examples/results"));
+        command
+            .env("LOCK_NODES", "memory()")
+            .args(["job", &postgres.url(), key]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    let new = async |key| {
+        let job = lock_runtime::LockManager::in_memory_all_due()
+            .lock(key)
+            .cron("0 0 29 2 *");
+        job.transaction(&db)
+            .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+            .await
+    };
+    assert_eq!(old("old"), "runs\n");
+    assert!(new("old").await.unwrap_err().is_already_done());
+    new("new").await.unwrap().unwrap();
+    assert_eq!(old("new"), "skips\n");
+}
+
 /// Runs a job until each version has skipped because of the other one. With `wait`, only a record causes a skip.
 #[tokio::test]
 async fn each_version_skips_the_ticks_that_the_other_has_run() {
@@ -67,7 +93,7 @@ async fn each_version_returns_and_clears_the_results_of_the_other() {
     let fleet = Fleet::start(3);
     let locks = fleet.patient_manager().await;
     let old = async |arguments: &[&str]| {
-        let mut command = Command::new(released("results"));
+        let mut command = Command::new(released("examples/results"));
         command.args(arguments).env_clear();
         command.env("LOCK_NODES", fleet.lock_nodes());
         command.env("LOCK_NODE_TIMEOUT_MS", "5000");

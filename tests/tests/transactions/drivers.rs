@@ -71,10 +71,13 @@ macro_rules! tests {
                                     (is_fresh, "receipt \u{e4}")
                                 );
                             }
-                            Err(error) => assert!(
-                                is_fresh.is_none() && matches!(error, LockError::Lost { .. }),
-                                "{error}"
-                            ),
+                            Err(error) => {
+                                let is_lost = matches!(error, LockError::Lost { .. });
+                                assert!(is_fresh.is_none() && is_lost, "{error}");
+                                // In PostgreSQL, the early end has left a mark.
+                                let clear = "UPDATE lock_claims_v1 SET receipt_ends_ms = 0";
+                                $sqlx::query(clear).execute(&$pool).await.unwrap();
+                            }
                         }
                     }
                     $sqlx::query("UPDATE lock_claims_v1 SET expires_ms = 0")

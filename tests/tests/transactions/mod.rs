@@ -3,6 +3,7 @@
 mod cards;
 mod drivers;
 mod durability;
+mod early_end;
 mod enclosing;
 mod errors;
 mod inside;
@@ -15,6 +16,7 @@ mod recipes;
 mod rule;
 mod shapes;
 mod storm;
+mod ticks;
 mod turns;
 
 use lock_runtime::transaction::create_table;

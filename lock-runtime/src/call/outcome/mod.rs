@@ -48,6 +48,9 @@ pub trait Store: Send + 'static {
     /// Storing takes time, and cannot be undone.
     const COMMITS: bool;
 
+    /// The work of the body is undone unless it is stored.
+    const ROLLS_BACK: bool = false;
+
     /// How is a success stored?
     fn store(
         self,

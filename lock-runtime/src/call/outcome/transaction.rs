@@ -12,7 +12,7 @@ use crate::database::claimed_rows::Rows;
 use crate::database::commit::{commit, roll_back};
 use crate::database::failure::refused;
 use crate::database::receipt::{self, Done};
-use crate::database::{Database, Isolation, Session};
+use crate::database::{Database, Dialect, Isolation, Session};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::options::Storage;
@@ -41,11 +41,22 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
         // A call that waits for its lock needs no room for this.
         Box::pin(async move {
             let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
-            let is_busy = claimed.as_ref().is_err_and(LockError::is_busy);
-            lease.found_rows_busy.store(is_busy, Ordering::Release);
+            // After the other errors, a person has to change something.
+            let may_pass = claimed.as_ref().is_err_and(|error| {
+                !matches!(
+                    error,
+                    LockError::TransactionRefused { .. } | LockError::Unreadable { .. }
+                )
+            });
+            lease.waits_for_database.store(may_pass, Ordering::Release);
             match claimed.map_err(NotRun::Error)? {
                 Claimed::Open(open, rows) => {
                     lease.holds_rows();
+                    let locks_rows =
+                        lease.options.redis_is_optional || open.dialect() == Dialect::Sqlite;
+                    if locks_rows || self.1.is_some() {
+                        lease.exclude_marks();
+                    }
                     let ((sender, session), rows) = (oneshot::channel(), Box::new(rows));
                     Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
                 }
@@ -106,6 +117,7 @@ impl<S> Drop for Lent<S> {
 
 impl<S: Session> Store for Transaction<S> {
     const COMMITS: bool = true;
+    const ROLLS_BACK: bool = true;
 
     /// The result is only in the table, so the nodes get none.
     async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {

@@ -66,7 +66,7 @@ impl LockManager {
     /// |---|---|
     /// | succeeded, was done, or was not due | at the next due time, or at the end of the period |
     /// | was busy | when the lock is free, so this replica takes over from one that has crashed or stopped |
-    /// | met an outage, was ahead of the nodes' clocks, or ended before it reached a job | after a pause that grows to at most ten seconds |
+    /// | met an outage of Redis or of its `database` before its body, had a clock that is ahead, or ended before it reached a job | after a pause that grows to at most ten seconds |
     /// | failed, panicked or lost its lock | at the next of its [attempts](Repeat::attempts), which count for each job separately |
     /// | had invalid settings, or `tick` | never, because `repeat` logs the error and returns it |
     /// | had an invalid key | when another job of the closure is due. Only the first call returns the error, and later ones skip this job. |

@@ -147,8 +147,8 @@ impl Plan {
         let is_running = self.missed.check(report).await.ok()?;
         let clock = &report.manager.quorum.wall_clock;
         Some(match (&report.acquired, schedule) {
-            // Another replica runs the job without Redis, so no node reports its end.
-            (Ok((lease, _)), _) if lease.found_rows_busy.load(Ordering::Acquire) => return None,
+            // No body has begun, so it is no attempt. No node reports when the database is ready.
+            (Ok((lease, _)), _) if lease.waits_for_database.load(Ordering::Acquire) => return None,
             (Ok((lease, _)), _) if !lease.has_succeeded() => {
                 let inner = lease.inner_jobs.unfinished();
                 let inner =

@@ -39,7 +39,7 @@ const UNAVAILABLE: &str = "unavailable, because the manager is LockManager::unav
 
 impl MemoryNode {
     pub(crate) fn new() -> Self {
-        Self::with_clock(WallClock::starting_at(SystemTime::now()))
+        Self::with_clock(WallClock::starting_now())
     }
 
     pub(crate) fn with_clock(clock: WallClock) -> Self {

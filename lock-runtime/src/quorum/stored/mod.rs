@@ -1,5 +1,6 @@
 //! What a successful function leaves on the nodes. Records and results agree by different rules.
 
+pub(super) mod late_records;
 pub(super) mod mark;
 pub(super) mod record;
 pub(crate) mod reruns;

@@ -58,6 +58,8 @@ pub struct Tick {
     is_time: bool,
     /// The time had digits below a millisecond, as a clock gives them.
     pub(crate) is_from_clock: bool,
+    /// How long the nodes keep its record.
+    life: Duration,
 }
 
 impl PartialEq for Tick {
@@ -74,6 +76,7 @@ macro_rules! numbers_are_ticks {
                     number: number.try_into().ok(),
                     is_time: false,
                     is_from_clock: false,
+ life: TICK_LIFE,
                 }
             }
         }
@@ -89,6 +92,7 @@ impl From<SystemTime> for Tick {
             number: since.and_then(|since| since.as_millis().try_into().ok()),
             is_time: true,
             is_from_clock: since.is_some_and(|since| since.subsec_nanos() % 1_000_000 != 0),
+            life: TICK_LIFE,
         }
     }
 }
@@ -111,6 +115,14 @@ impl Schedule {
             },
             is_time: self.due().is_some(),
             life: self.life(),
+        }
+    }
+
+    /// A tick that is a time lasts as long as the record of this job around it, which may run again for the same time. A number
+    /// keeps its life, because a number such as a month comes again.
+    pub(crate) fn outlast(&mut self, enclosing: Self) {
+        if let Self::Tick(tick @ Tick { is_time: true, .. }) = self {
+            tick.life = tick.life.max(enclosing.life());
         }
     }
 
@@ -147,7 +159,7 @@ impl Schedule {
     fn life(self) -> Duration {
         match self {
             Self::Every(every) => every.saturating_mul(2).max(SHORTEST_LIFE),
-            Self::Tick(_) => TICK_LIFE,
+            Self::Tick(tick) => tick.life,
             Self::Cron(window) => {
                 let two_periods = span(window.due, window.after_next);
                 two_periods.saturating_add(two_periods / 8).max(TICK_LIFE)
@@ -170,7 +182,7 @@ impl Schedule {
     }
 
     /// `last`: the record before this run, when the run began. `run`: how long it took.
-    fn record(
+    pub(super) fn record(
         self,
         last: Option<&KeptRecord>,
         run: Duration,

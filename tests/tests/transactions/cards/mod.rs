@@ -1,6 +1,7 @@
 //! `database` without `transaction`, and `nothing_happened`.
 
 mod faulty;
+mod with_transactions;
 
 use super::*;
 use faulty::Faulty;
@@ -281,6 +282,27 @@ async fn a_mark_and_a_replay_wait_for_the_standby() {
         }
     }
     primary.stop();
+}
+
+/// The first commit has deleted the mark on the primary alone.
+#[tokio::test]
+async fn taking_a_mark_back_waits_for_the_standby_even_if_the_mark_is_gone() {
+    const WAITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let (mut primary, db) = start().await;
+    let mut standby = primary.synchronous_standby();
+    let lock = request(&alone(), "pay", 500).database(&db);
+    let mut call = std::pin::pin!(lock.run(|lease| async move {
+        lease.point_of_no_return().await?;
+        standby.stop();
+        lease.nothing_happened().await
+    }));
+    for attempt in ["the first try", "the second try"] {
+        tokio::select! {
+            ended = &mut call => panic!("{attempt} has not waited: {ended:?}"),
+            () = until(&primary, WAITS, "1") => primary.crash(),
+        }
+        assert_eq!(primary.query(RECEIPT), "");
+    }
 }
 
 #[tokio::test]

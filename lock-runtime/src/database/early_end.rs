@@ -1,0 +1,74 @@
+//! A body can end its transaction early, for example by cancelling `tx.begin()`. Its later statements then commit one by one.
+//! With `remember`, the call leaves a mark, so that its retry does not repeat them.
+
+use std::time::Duration;
+
+use super::limits::{Limits, answered};
+use super::receipt::{Mark, Stored, number};
+use super::statements::NEEDS_TRANSACTION;
+use super::{DatabaseError, Dialect, Session};
+use crate::lease::LeaseInner;
+use crate::telemetry::CALL_LINES;
+
+/// Only the answer that no transaction is open proves it. A failed statement and `RESET ALL` leave the transaction open. SQLite
+/// also ends a transaction by itself after some errors, so its answer would prove nothing.
+pub(super) async fn is_proven(
+    session: &mut impl Session,
+    lease: &LeaseInner,
+) -> Result<bool, DatabaseError> {
+    if lease.options.remember.is_none() || session.dialect() != Dialect::Postgres {
+        return Ok(false);
+    }
+    let limits = Limits::of(&lease.quorum, &lease.options);
+    let asked = limits.limited(session.query(NEEDS_TRANSACTION, &[])).await;
+    match answered(asked, session) {
+        Ok(_) => Ok(false),
+        Err(error) if error.code.as_deref() == Some("25P02") => Ok(false),
+        Err(error) if error.code.as_deref() == Some("25P01") => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+/// Uses the connection of the call, because the pool may have no other one. That connection is closed afterwards.
+pub(super) async fn leave_mark(session: &mut impl Session, lease: &LeaseInner) {
+    let limits = Limits::of(&lease.quorum, &lease.options);
+    let marked = limits.limited(write_mark(session, lease)).await;
+    let name = lease.options.name;
+    match answered(marked, session) {
+        Ok(()) => lease.report_doubt("the function has ended its transaction early"),
+        Err(error) => {
+            if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
+                tracing::error!(name, %error, left_out, "transaction ended early, and a retry may repeat its work");
+            }
+        }
+    }
+    session.discard();
+}
+
+async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<(), DatabaseError> {
+    let (options, dialect) = (&lease.options, session.dialect());
+    let key = options.first_key().prefixed(&lease.quorum.prefix);
+    // The driver may believe that the transaction is still open.
+    drop(session.rollback().await);
+    session.begin(dialect.begin_claim(options.ttl)).await?;
+    let answer = session
+        .query(dialect.receipts().lock, &[key.as_bytes()])
+        .await?;
+    if let Some((now, found)) = answer.as_deref().and_then(number)
+        && Stored::of(found).is_none()
+    {
+        let mark = Mark {
+            request_hash: options.request_hash().map(Box::from),
+            age: Duration::ZERO,
+            left: options.result_life(),
+            owner: None,
+        };
+        let (text, ends) = (
+            mark.text(),
+            (u128::from(now) + mark.left.as_millis()).to_string(),
+        );
+        let parameters = [&text, ends.as_bytes(), key.as_bytes()];
+        session.query(dialect.receipts().write, &parameters).await?;
+    }
+    session.commit().await
+}

@@ -1,0 +1,47 @@
+//! Refuses ticks from a clock that is ahead. Without Redis, one such commit would make the job skip until that time.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use super::receipt::Done;
+use crate::error::LockError;
+use crate::lease::LeaseInner;
+use crate::quorum::Schedule;
+use crate::util::fmt::{Long, Utc};
+use crate::util::wall_clock::{after, span};
+
+/// By how much a tick may be later than the clock of the database.
+const MOST_AHEAD: Duration = Duration::from_secs(3600);
+
+/// Passes `done` on, unless the tick of the call or that of its receipt is too late. `now`: the milliseconds of the database.
+pub(super) fn check_ticks(
+    lease: &LeaseInner,
+    now: u64,
+    done: Result<Option<Done>, LockError>,
+) -> Result<Option<Done>, LockError> {
+    let Some(due) = lease.options.schedule.and_then(Schedule::due) else {
+        return done;
+    };
+    let time = |millis| after(UNIX_EPOCH, Duration::from_millis(millis));
+    let most = MOST_AHEAD.saturating_add(lease.quorum.wall_clock.advanced_by_test());
+    let too_far = |tick| Some(span(time(now), tick)).filter(|ahead| *ahead > most);
+    let reason = if let Some(ahead) = too_far(due) {
+        format!(
+            "{} is {} ahead of the database; correct the clock of this machine, or that of the database",
+            Utc(due),
+            Long(ahead)
+        )
+    } else if let Ok(Some(Done::Run(run))) = &done
+        && let Some(ahead) = too_far(time(run.tick))
+    {
+        format!(
+            "its receipt is {} ahead of the database, so a clock was wrong; clear it with `lockctl rerun` and `--database`",
+            Long(ahead)
+        )
+    } else {
+        return done;
+    };
+    Err(LockError::InvalidTick {
+        key: lease.options.first_key(),
+        reason: reason.into(),
+    })
+}

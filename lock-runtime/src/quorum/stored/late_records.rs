@@ -1,0 +1,126 @@
+//! Tells the nodes of the runs that have committed while they were away, so that no replica reports them as missed.
+//!
+//! It takes no lock, because a call for the next tick would find that lock busy, and skip.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::record::Schedule;
+use crate::key::LockKey;
+use crate::node::{Kept, KeptRecord, latest};
+use crate::quorum::{Grant, Quorum};
+use crate::util::mutex::Locked;
+
+/// For how many jobs a manager keeps a run. The nodes learn of a further one when a later call finds its receipt.
+const MOST: usize = 16_384;
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A release that is not confirmed is repeated for a few times as long.
+const TTL: Duration = Duration::from_secs(1);
+
+/// `None`: there is no run, and no task.
+#[derive(Debug, Default)]
+pub(in crate::quorum) struct LateRecords(Mutex<Option<BTreeMap<LockKey, Run>>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Run {
+    schedule: Schedule,
+    ended: Instant,
+    /// It is from the time of the run, so a later clearing has a larger one.
+    token: u64,
+}
+
+impl Quorum {
+    /// The job has succeeded without a grant. The nodes get its record when they are back, unless the manager stops first.
+    pub(crate) fn record_later(self: &Arc<Self>, key: LockKey, schedule: Schedule) {
+        // Nodes in memory never come back.
+        let Some(fence) = self
+            .fences
+            .propose(1)
+            .filter(|_| !self.runtime.follows_caller)
+        else {
+            return;
+        };
+        let (ended, token) = (self.runtime.now(), fence.token());
+        let mut state = self.late_records.0.locked();
+        let has_task = state.is_some();
+        let runs = state.get_or_insert_default();
+        let has_room = runs.len() < MOST;
+        if runs.get(&key).map_or(has_room, |run| {
+            run.schedule.job().tick < schedule.job().tick
+        }) {
+            runs.insert(
+                key,
+                Run {
+                    schedule,
+                    ended,
+                    token,
+                },
+            );
+        }
+        drop(state);
+        if !has_task {
+            self.runtime.spawn(deliver(Arc::downgrade(self)));
+        }
+    }
+
+    /// Returns whether a majority has the run, a later one, or a later clearing.
+    async fn store_run(self: &Arc<Self>, key: &LockKey, run: Run) -> bool {
+        let states = self.inspect(key).await;
+        let states = states
+            .iter()
+            .flatten()
+            .filter(|state| state.abstains.is_none());
+        if states.clone().count() < self.majority() {
+            return false;
+        }
+        let (job, records) = (
+            run.schedule.job(),
+            states.filter_map(|state| state.record.as_ref()),
+        );
+        let (cleared, _) = latest(records.clone());
+        let left = job.life.saturating_sub(self.runtime.since(run.ended));
+        let is_known = records.filter(|kept| job.is_done(kept)).count() >= self.majority();
+        if is_known || cleared >= run.token || left.is_zero() {
+            return true;
+        }
+        let Ok(mut grant) = Grant::without_nodes(self, key, TTL) else {
+            return false;
+        };
+        let (tokens, owner) = ((cleared, run.token), grant.owner.token.owner());
+        let record = Arc::new(run.schedule.record(None, Duration::ZERO, tokens, owner));
+        grant.leave(Kept::Run(KeptRecord { record, left }));
+        grant.release().confirmed().await.is_ok()
+    }
+}
+
+async fn deliver(quorum: Weak<Quorum>) {
+    while let Some(quorum) = quorum.upgrade().filter(|it| !it.lifecycle.is_stopped()) {
+        let has_runs = {
+            let mut state = quorum.late_records.0.locked();
+            state.take_if(|runs| runs.is_empty());
+            state.is_some()
+        };
+        if !has_runs {
+            return;
+        }
+        if quorum.is_ready().await {
+            let runs = quorum.late_records.0.locked().clone().unwrap_or_default();
+            for (key, run) in runs {
+                if !quorum.lifecycle.is_stopped()
+                    && quorum.store_run(&key, run).await
+                    && let Some(runs) = &mut *quorum.late_records.0.locked()
+                    && runs.get(&key) == Some(&run)
+                {
+                    runs.remove(&key);
+                }
+            }
+        }
+        drop(quorum);
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,74 @@
+//! A function with `database` alone meets a transaction: inside its body, or with its key during a rollout.
+
+use super::*;
+
+#[distributed_lock(key = "account", database = db, transaction = tx, isolation = serializable)]
+#[distributed_lock(key = "pay:serializable", remember = "1h", database = db, lease = lease)]
+async fn serializable(db: PgPool) -> Result<i64, Error> {
+    let before = book(tx, "account", "").await?;
+    lease.point_of_no_return().await?;
+    Ok(before)
+}
+
+#[distributed_lock(key = "account", database = db, transaction = tx, redis = optional)]
+#[distributed_lock(key = "pay:optional", remember = "1h", database = db, lease = lease)]
+async fn optional(db: PgPool) -> Result<i64, Error> {
+    lease.point_of_no_return().await?;
+    book(tx, "account", "").await
+}
+
+#[distributed_lock(key = "account", database = db, transaction = tx)]
+#[distributed_lock(key = "pay", remember = "1h", database = db, lease = lease)]
+async fn by_default(db: PgPool) -> Result<i64, Error> {
+    let before = book(tx, "account", "").await?;
+    lease.point_of_no_return().await?;
+    Ok(before)
+}
+
+#[tokio::test]
+async fn a_point_is_refused_inside_a_transaction_that_could_not_commit_after_it() {
+    let ((postgres, db), locks) = (start().await, alone());
+    for refused in [
+        locks.scope(serializable(db.clone())).await,
+        locks.scope(optional(db.clone())).await,
+    ] {
+        let error = lock_error(refused);
+        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+    }
+    assert_eq!(
+        postgres.query("SELECT count(receipt) FROM lock_claims_v1"),
+        "0"
+    );
+    assert_eq!(locks.scope(by_default(db)).await.unwrap(), 0);
+}
+
+/// The version without `transaction` runs in the middle of the other one, because Redis has granted the lock twice.
+async fn overtaken(db: &PgPool, provider: Provider) -> Result<u32, Error> {
+    let other = db.clone();
+    let paid = request(&alone(), "pay", 500)
+        .transaction(db)
+        .run(move |tx, _| {
+            Box::pin(async move {
+                book(tx, "account", "").await?;
+                drop(tokio::spawn(pay(other, 500, provider)).await);
+                Ok::<_, Error>(2)
+            })
+        });
+    Ok(paid.await??.value)
+}
+
+#[tokio::test]
+async fn a_transaction_rolls_back_over_a_new_result() {
+    let (postgres, db) = start().await;
+    let error = lock_error(overtaken(&db, Provider::Charges(1)).await);
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_eq!(overtaken(&db, Provider::Charges(3)).await.unwrap(), 1);
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_transaction_commits_over_a_new_mark() {
+    let (postgres, db) = start().await;
+    assert_eq!(overtaken(&db, Provider::LosesAnswer).await.unwrap(), 2);
+    assert_eq!(rows(&postgres), "1");
+}

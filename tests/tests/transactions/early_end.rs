@@ -1,0 +1,81 @@
+//! A body with `remember` that ends its transaction early leaves a mark. Other failures leave none.
+
+use super::*;
+use lock_runtime::transaction::{Database, Session};
+
+/// Sends the statements one by one, and ignores their errors.
+async fn call<D>(db: D, key: &str, sql: &'static str, succeeds: bool) -> Result<bool, LockError>
+where
+    D: Database<Session: Session<Connection = sqlx::AnyConnection>>,
+{
+    let lock = alone()
+        .lock(key)
+        .remember(HOUR)
+        .request(&500)
+        .transaction(db);
+    let ended = lock.run(move |tx, _| {
+        Box::pin(async move {
+            for statement in sql.split("; ") {
+                drop(sqlx::Executor::execute(&mut *tx, statement).await);
+            }
+            succeeds.then_some(()).ok_or(())
+        })
+    });
+    Ok(ended.await?.is_ok_and(|it| it.is_fresh))
+}
+
+async fn any(url: &str) -> sqlx::AnyPool {
+    sqlx::any::install_default_drivers();
+    let options = sqlx::any::AnyPoolOptions::new().max_connections(1);
+    let db = options.connect(url).await.unwrap();
+    create_table(&db).await.unwrap();
+    db
+}
+
+#[tokio::test]
+async fn only_a_proven_end_leaves_a_doubt() {
+    let (postgres, _) = start().await;
+    let db = any(&postgres.url()).await;
+    let bodies = [
+        ("ROLLBACK; INSERT INTO ledger DEFAULT VALUES", true),
+        ("INSERT INTO ledger DEFAULT VALUES; COMMIT", true),
+        ("RESET ALL", false),
+        ("SELECT 1 / 0", false),
+    ];
+    for ((sql, leaves_doubt), succeeds) in
+        bodies.into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let key = format!("{sql} {succeeds}");
+        assert!(
+            !call(&db, &key, sql, succeeds).await.unwrap_or(false),
+            "{key}"
+        );
+        match call(&db, &key, "SELECT 1", true).await {
+            Err(LockError::InDoubt { .. }) if leaves_doubt => {}
+            Ok(true) if !leaves_doubt => {}
+            retry => panic!("{key}: {retry:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_mark_replaces_no_result() {
+    let (postgres, _) = start().await;
+    let db = any(&postgres.url()).await;
+    let other_call = "ROLLBACK; UPDATE lock_claims_v1 SET receipt = '1 result - null', receipt_ends_ms = expires_ms";
+    call(&db, "pay", other_call, true).await.unwrap_err();
+    assert!(!call(&db, "pay", "SELECT 1", true).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_rollback_by_sqlite_leaves_no_doubt() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = any(&format!(
+        "sqlite://{}/db?mode=rwc",
+        directory.path().display()
+    ))
+    .await;
+    let refused = "INSERT OR ROLLBACK INTO lock_claims_v1 SELECT * FROM lock_claims_v1";
+    assert!(!call(&db, "pay", refused, false).await.unwrap());
+    assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
+}
