@@ -15,7 +15,7 @@
 //!    first commit may not have reached them.
 //! 3. Otherwise, it commits the claim without waiting for the disk, and begins the transaction of the body. With `redis = optional`, and in
 //!    SQLite, it keeps the first transaction instead. So the rows stay locked, and later callers wait for them.
-//! 4. After the body, one statement replaces the owner and writes the receipt, but only if the owner is unchanged and the row has no new result. So the last claim wins, and
+//! 4. After the body, one statement replaces the owner and writes the receipt. It fails if the owner has changed, or if the row has a new result. So the last claim wins, and
 //!    no clock decides.
 //!
 //! A pool can hand out a connection with a forgotten transaction, for example after a cancelled `pool.begin()` of sqlx 0.8.6. In PostgreSQL,

@@ -48,7 +48,7 @@ pub(super) async fn leave_mark(session: &mut impl Session, lease: &LeaseInner) {
 async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<(), DatabaseError> {
     let (options, dialect) = (&lease.options, session.dialect());
     let key = options.first_key().prefixed(&lease.quorum.prefix);
-    // The driver may believe that the transaction is still open.
+    // For the driver, the transaction may still be open.
     drop(session.rollback().await);
     session.begin(dialect.begin_claim(options.ttl)).await?;
     let answer = session

@@ -18,7 +18,7 @@ pub struct LastRun {
     pub tick: u64,
     /// With `every`: when the job may run again. Zero means now. `None`: the job has `cron` or `tick`.
     pub due_in: Option<Duration>,
-    /// With `cron`: the due time after the one of this run. `None` if the record is from version 0.1.1 or earlier, or the receipt from 0.1.2 or earlier.
+    /// With `cron`: the due time after the one of this run. It is `None` if an earlier version has not stored it.
     pub next_due: Option<SystemTime>,
 }
 

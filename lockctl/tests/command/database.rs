@@ -209,10 +209,14 @@ async fn it_asks_for_no_run_that_only_the_table_knows() {
     let (site, postgres) = (site(), Postgres::start());
     postgres.query(CREATE_TABLE);
     // The next due time is in an hour.
-    postgres.query(
-        "INSERT INTO lock_claims_v1 SELECT 'shop:job', '', convert_to('1 run ' || now || ' +34563600000 pod', 'UTF8'), now + 34563600000, now + 34563600000
-         FROM CAST(extract(epoch FROM now()) * 1000 AS bigint) now",
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let (receipt, ends) = (
+        format!("1 run {now} +34563600000 pod"),
+        now + 34_563_600_000,
     );
+    postgres.query(&format!(
+        "INSERT INTO lock_claims_v1 VALUES ('shop:job', '', '{receipt}', {ends}, {ends})"
+    ));
     let ask = format!(
         "lockctl rerun job --now --yes --database '{}'",
         postgres.url()

@@ -35,21 +35,7 @@ fn a_page_states_each_exception() {
 }
 
 /// Each of these has broken a rule.
-const FOUND: &str = "\
-Kind: tick; Store: redis = optional; Database: sqlite; Neighbour: other key; Moment: middle
-Kind: tick; Store: redis = optional; Earlier: the table is locked
-Kind: cron; Store: transaction; Around: repeat; Earlier: the database is away
-Kind: cron; Store: transaction; Around: repeat; Earlier: the database is read-only
-Kind: cron; Store: redis = optional; Clock: ahead; Earlier: redis is away
-Kind: tick; Around: failing job; Days: 9
-Kind: tick; Store: redis = optional; Days: 300; Later: redis is away
-Kind: remember; Store: transaction; Body: cancel
-Kind: remember; Store: redis = optional; Body: cancel + err
-Kind: remember; Store: database; Inside: serializable; Body: point
-Kind: remember; Store: database; Inside: redis = optional; Body: point
-Kind: remember; Store: database; Database: sqlite; Inside: transaction; Body: point
-Kind: remember; Store: database; Around: lock; Event: the enclosing lock is lost; Moment: last step
-Kind: remember; Store: transaction; Nodes: separate; Neighbour: before a rollout; Moment: middle";
+const FOUND: &str = include_str!("found.txt");
 
 mod crowded {
     #[test]
