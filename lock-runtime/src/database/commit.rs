@@ -17,6 +17,7 @@ pub(crate) async fn commit(
 ) -> Result<(), LockError> {
     let key = || lease.options.first_key();
     let limits = Limits::of(&lease.quorum, &lease.options);
+    let mut is_refused = false;
     let committed = async {
         let unstorable = |reason| refused(key(), format!("its result cannot be stored: {reason}"));
         let json = json.transpose().map_err(unstorable)?;
@@ -24,6 +25,7 @@ pub(crate) async fn commit(
         let ended = limits
             .limited(rows.end(session, &receipt, life.as_millis()))
             .await;
+        is_refused = matches!(&ended, Ok(Err(error)) if error.code.is_some());
         let ended = answered(ended, session)
             .map_err(|error| explain(key(), Step::End, &with_pause(lease, error)))?;
         ended.map_err(|cause| not_ours(lease, cause))?;
@@ -32,16 +34,24 @@ pub(crate) async fn commit(
     };
     let committed = committed.await;
     // After a timeout, a rollback would wait as long again. The session rolls back when it is dropped.
-    if let Err(LockError::Lost { .. } | LockError::TransactionRefused { .. }) = committed {
-        roll_back(lease, session).await;
+    let is_open = matches!(
+        committed,
+        Err(LockError::Lost { .. } | LockError::TransactionRefused { .. })
+    );
+    if (is_open || is_refused) && roll_back(lease, session).await {
+        return Err(lease.lost(ENDED));
     }
     committed
 }
 
-pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
+/// Returns whether the body has ended the transaction early, and has `remember`.
+pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> bool {
     let limits = Limits::of(&lease.quorum, &lease.options);
     let rolled_back = match early_end::is_proven(session, lease).await {
-        Ok(true) => return early_end::leave_mark(session, lease).await,
+        Ok(true) => {
+            early_end::leave_mark(session, lease).await;
+            return true;
+        }
         // After a timeout, a rollback would wait as long again.
         Err(error) if Cause::of(&error) == Cause::Down => Err(error),
         Ok(false) | Err(_) => answered(limits.limited(session.rollback()).await, session),
@@ -55,6 +65,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) {
         let error = with_pause(lease, error);
         tracing::warn!(name, %error, left_out, "transaction ended by the database");
     }
+    false
 }
 
 fn may_have_paused(lease: &LeaseInner, error: &DatabaseError) -> bool {

@@ -20,12 +20,19 @@ pub(super) async fn is_proven(
         return Ok(false);
     }
     let limits = Limits::of(&lease.quorum, &lease.options);
-    let asked = limits.limited(session.query(NEEDS_TRANSACTION, &[])).await;
-    match answered(asked, session) {
-        Ok(_) => Ok(false),
-        Err(error) if error.code.as_deref() == Some("25P02") => Ok(false),
-        Err(error) if error.code.as_deref() == Some("25P01") => Ok(true),
-        Err(error) => Err(error),
+    let mut may_be_stale = true;
+    loop {
+        let asked = limits.limited(session.query(NEEDS_TRANSACTION, &[])).await;
+        let Err(error) = answered(asked, session) else {
+            return Ok(false);
+        };
+        match error.code.as_deref() {
+            Some("25P01") => return Ok(true),
+            Some("25P02") => return Ok(false),
+            // The first answer can be the error of a statement that the body has cancelled.
+            Some(_) if std::mem::take(&mut may_be_stale) => {}
+            _ => return Err(error),
+        }
     }
 }
 

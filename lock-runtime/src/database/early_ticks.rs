@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::receipt::Done;
 use crate::error::LockError;
+use crate::jobs::mistakes::check_unit;
 use crate::lease::LeaseInner;
 use crate::quorum::Schedule;
 use crate::util::fmt::{Long, Utc};
@@ -19,6 +20,9 @@ pub(super) fn check_ticks(
     done: Result<Option<Done>, LockError>,
 ) -> Result<Option<Done>, LockError> {
     let Some(due) = lease.options.schedule.and_then(Schedule::due) else {
+        if let Ok(Some(Done::Run(run))) = &done {
+            check_unit(&lease.options, run)?;
+        }
         return done;
     };
     let time = |millis| after(UNIX_EPOCH, Duration::from_millis(millis));

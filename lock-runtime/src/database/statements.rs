@@ -248,8 +248,11 @@ const SQLITE_RECEIPTS: Receipts = Receipts {
     ),
 };
 
-/// Takes the lock of the table that each write takes.
-pub(super) const SHARE_TABLE: &str = "LOCK TABLE lock_claims_v1 IN ROW EXCLUSIVE MODE";
+/// These take the lock of the table that each write takes, and wait for a locked index.
+pub(super) const SHARE_TABLE: [&str; 2] = [
+    "LOCK TABLE lock_claims_v1 IN ROW EXCLUSIVE MODE",
+    "SELECT '-'::bytea FROM pg_index WHERE indrelid = 'lock_claims_v1'::regclass AND pg_relation_size(indexrelid) < 0",
+];
 
 /// Fails with `25P01` if the connection is in no transaction.
 pub(super) const NEEDS_TRANSACTION: &str = "SAVEPOINT lock_runtime";

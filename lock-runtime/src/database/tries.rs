@@ -49,7 +49,9 @@ impl Table {
     /// Call it in the transaction, before the statement that locks rows. SQLite has no locks of rows.
     pub(super) async fn check(&mut self, session: &mut impl Session) -> Result<(), DatabaseError> {
         if *self == Self::Suspected && session.dialect() == Dialect::Postgres {
-            session.query(SHARE_TABLE, &[]).await?;
+            for statement in SHARE_TABLE {
+                session.query(statement, &[]).await?;
+            }
             *self = Self::Shared;
         }
         Ok(())

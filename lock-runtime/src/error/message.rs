@@ -89,7 +89,7 @@ impl LockError {
             ),
             Self::InDoubt { age, .. } => write!(
                 f,
-                "{lock} is in doubt: a call has passed its point of no return {} ago, without a result; check its work",
+                "{lock} is in doubt: a call has passed its point of no return {} ago, or has ended its transaction early. It has no result, so check its work",
                 Long(*age)
             ),
             Self::DatabaseDown { reason, .. } => {

@@ -63,6 +63,20 @@ pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result
     if matches!(schedule, Schedule::Every(_)) || tick >= stored {
         return Ok(());
     }
+    check_unit(options, &last)?;
+    if let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
+        tracing::warn!(
+            name,
+            left_out,
+            "tick skipped: the job has succeeded for a later one"
+        );
+    }
+    Ok(())
+}
+
+/// Refuses a tick that is much smaller than the time of the last run. The job would skip for as long as that run is stored.
+pub(crate) fn check_unit(options: &LockOptions, last: &LastRun) -> Result<(), LockError> {
+    let (tick, stored) = (options.schedule.map_or(0, |it| it.job().tick), last.tick);
     if let Some(due) = last.due().map(Utc)
         && tick.saturating_mul(100) < stored
     {
@@ -73,13 +87,6 @@ pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result
             key: options.first_key(),
             reason: reason.into(),
         });
-    }
-    if let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
-        tracing::warn!(
-            name,
-            left_out,
-            "tick skipped: the job has succeeded for a later one"
-        );
     }
     Ok(())
 }

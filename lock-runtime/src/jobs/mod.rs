@@ -6,7 +6,7 @@ pub(crate) mod call;
 #[cfg(feature = "cron")]
 pub(crate) mod cron;
 mod method;
-mod mistakes;
+pub(crate) mod mistakes;
 pub(crate) mod repeat;
 mod request;
 mod rerun;

@@ -44,7 +44,7 @@ impl LockRequest {
     /// the job is due.
     ///
     /// A call returns [`AlreadyDone`](crate::LockError::AlreadyDone) if the job has succeeded for this tick or a later one. This holds for
-    /// eight days after the run, and for a week after each such call. Inside another job, a time lasts as long as the record of that job.
+    /// eight days after the run, and for a week after each such call. Inside another job, a time gets the storage time of that job, if that is longer.
     /// With a transaction, a time lasts for 400 days.
     ///
     /// With [`wait`](Self::wait), other processes stand by while the job runs. If its process

@@ -241,7 +241,7 @@ async fn apply(
     };
     if only_in_database {
         warn(
-            "only the database is cleared: Redis cannot tell whether the function still runs, and may have its own record",
+            "only the database is cleared: Redis cannot tell whether the function still runs, and may have its own record; clear again when Redis is back",
         );
     }
     // Clearing takes the lock, and slow nodes may not have its release yet.

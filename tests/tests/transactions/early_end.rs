@@ -16,7 +16,15 @@ where
     let ended = lock.run(move |tx, _| {
         Box::pin(async move {
             for statement in sql.split("; ") {
-                drop(sqlx::Executor::execute(&mut *tx, statement).await);
+                let sent = sqlx::Executor::execute(&mut *tx, statement);
+                // The error of a cancelled statement goes to the next one.
+                let is_cancelled = statement.contains("pg_sleep");
+                let time = if is_cancelled {
+                    Duration::from_millis(50)
+                } else {
+                    HOUR
+                };
+                drop(tokio::time::timeout(time, sent).await);
             }
             succeeds.then_some(()).ok_or(())
         })
@@ -39,6 +47,8 @@ async fn only_a_proven_end_leaves_a_doubt() {
     let bodies = [
         ("ROLLBACK; INSERT INTO ledger DEFAULT VALUES", true),
         ("INSERT INTO ledger DEFAULT VALUES; COMMIT", true),
+        ("ROLLBACK; SELECT 1 / length(pg_sleep(0.5)::text)", true),
+        ("SELECT 1 / length(pg_sleep(0.5)::text)", false),
         ("RESET ALL", false),
         ("SELECT 1 / 0", false),
     ];

@@ -56,7 +56,24 @@ async fn a_tick_or_a_receipt_that_is_ahead_of_the_database_is_an_error() {
     call(&without_redis, (in_days(0) + HOUR / 2).into())
         .await
         .unwrap();
+    let in_seconds = UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let error = lock_error(call(&without_redis, in_seconds.into()).await);
+    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
     call(&without_redis, u64::MAX.into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_locked_index_is_no_reason_to_skip() {
+    let (postgres, db) = start().await;
+    let mut other = db.begin().await.unwrap();
+    let lock = sqlx::query("ALTER INDEX lock_claims_v1_pkey SET TABLESPACE pg_default");
+    lock.execute(&mut *other).await.unwrap();
+    let has_waited = || postgres.log().matches("due to lock timeout").count() >= 3;
+    let (ran, ()) = tokio::join!(run(alone().lock("job").tick(1), &db), async {
+        eventually(DEADLINE, "the job waits", has_waited).await;
+        other.rollback().await.unwrap();
+    });
+    ran.unwrap();
 }
 
 #[tokio::test]

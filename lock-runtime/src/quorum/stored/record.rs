@@ -76,7 +76,7 @@ macro_rules! numbers_are_ticks {
                     number: number.try_into().ok(),
                     is_time: false,
                     is_from_clock: false,
- life: TICK_LIFE,
+                    life: TICK_LIFE,
                 }
             }
         }
