@@ -6,7 +6,7 @@ use super::failure::{Step, explain};
 use super::limits::{Limits, answered};
 use super::receipt::{self, Done, Stored, number};
 use super::tries::{Opening, Table, open};
-use super::{Database, DatabaseError, Dialect, Isolation, Session};
+use super::{Database, DatabaseError, Dialect, Isolation, Session, standby};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 
@@ -33,7 +33,7 @@ pub(crate) async fn claim<D: Database>(
         return Ok(Claimed::Open(session, rows));
     };
     // The commit of the receipt may be missing on the disk or on a synchronous standby. This commit waits for both.
-    let committed = limits.limited(session.commit()).await;
+    let committed = limits.limited(standby::commit(&mut session)).await;
     answered(committed, &mut session).map_err(|error| explain(key, Step::Commit, &error))?;
     done.map(Claimed::Done)
 }
@@ -63,6 +63,7 @@ impl Opening for Claim<'_> {
             dialect.begin_claim(options.ttl)
         };
         session.begin(begin).await?;
+        standby::check(session).await?;
         table.check(session).await?;
         let answer = rows.claim(session, holds.then_some(options.ttl)).await?;
         let (now, answer) = number(&answer).unwrap_or_default();

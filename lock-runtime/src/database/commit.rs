@@ -3,7 +3,7 @@
 use super::claimed_rows::{NotOurs, Rows};
 use super::failure::{Cause, FIX_SETTINGS, Step, explain, refused};
 use super::limits::{Limits, answered};
-use super::{DatabaseError, Session, early_end, receipt};
+use super::{DatabaseError, Session, early_end, receipt, standby};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, Loss};
@@ -29,7 +29,7 @@ pub(crate) async fn commit(
         let ended = answered(ended, session)
             .map_err(|error| explain(key(), Step::End, &with_pause(lease, error)))?;
         ended.map_err(|cause| not_ours(lease, cause))?;
-        let committed = limits.limited(session.commit()).await;
+        let committed = limits.limited(standby::commit(session)).await;
         answered(committed, session).map_err(|error| explain(key(), Step::Commit, &error))
     };
     let committed = committed.await;

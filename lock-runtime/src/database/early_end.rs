@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::limits::{Limits, answered};
 use super::receipt::{Mark, Stored, number};
 use super::statements::NEEDS_TRANSACTION;
-use super::{DatabaseError, Dialect, Session};
+use super::{DatabaseError, Dialect, Session, standby};
 use crate::lease::LeaseInner;
 use crate::telemetry::CALL_LINES;
 
@@ -77,5 +77,5 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
         let parameters = [&text, ends.as_bytes(), key.as_bytes()];
         session.query(dialect.receipts().write, &parameters).await?;
     }
-    session.commit().await
+    standby::commit(session).await
 }

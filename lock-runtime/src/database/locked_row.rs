@@ -9,7 +9,7 @@ use super::limits::{Limits, answered};
 use super::receipt::{Stored, number};
 use super::statements::{DELETE_NOTHING, Receipts};
 use super::tries::{Opening, Table, open};
-use super::{Database, DatabaseError, Session};
+use super::{Database, DatabaseError, Session, standby};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::util::hex::from_hex;
@@ -54,6 +54,12 @@ pub(crate) async fn lock<'a, D: Database>(
 const NO_ROW: &str = "`lock_claims_v1` has ignored a write; remove its triggers and rules";
 
 impl<S: Session> Row<'_, S> {
+    /// When a receipt with this time left ends. That tells a mark from a later one, even after a call has pinned it.
+    #[cfg(feature = "remember")]
+    pub(crate) fn end_after(&self, left: Duration) -> u128 {
+        u128::from(self.now) + left.as_millis()
+    }
+
     /// Stores the receipt for this time, and commits. Without a time, the row has no receipt afterwards.
     pub(crate) async fn replace(mut self, text: &[u8], left: Duration) -> Result<(), LockError> {
         let ends = (!left.is_zero()).then(|| u128::from(self.now) + left.as_millis());
@@ -75,7 +81,10 @@ impl<S: Session> Row<'_, S> {
 
     /// Commits. That waits for the disk and for synchronous standbys, so these have the receipt that was found.
     pub(crate) async fn confirm(mut self) -> Result<(), LockError> {
-        let committed = self.limits.limited(self.session.commit()).await;
+        let committed = self
+            .limits
+            .limited(standby::commit(&mut self.session))
+            .await;
         answered(committed, &mut self.session)
             .map_err(|error| explain(self.key, Step::Commit, &error))
     }
@@ -173,6 +182,7 @@ impl Opening for Query<'_> {
         }
         if let Some(ttl) = self.begins {
             session.begin(dialect.begin_claim(ttl)).await?;
+            standby::check(session).await?;
             table.check(session).await?;
         }
         let answer = session.query((self.sql)(dialect.receipts()), self.parameters);

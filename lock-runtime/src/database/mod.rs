@@ -19,6 +19,7 @@ pub(crate) mod locked_row;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
+mod standby;
 mod statements;
 pub(crate) mod table;
 mod tries;

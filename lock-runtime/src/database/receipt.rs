@@ -5,7 +5,7 @@
 //! | `1 run <tick> <life in milliseconds> <owner>` | a job |
 //! | `1 result <request> <JSON>` | a function with `remember` |
 //! | `1 novalue <request> <reason>` | the same, if it has no transaction and its value cannot be stored |
-//! | `1 mark <request> <life in milliseconds> <owner>` | a point of no return. A pinned mark has the owner `-`. |
+//! | `1 mark <request> <life in milliseconds> <owner>` | a point of no return. The owner of a pinned mark begins with `-`. |
 //!
 //! `<request>` is a hash, or `-`. The life of a run with `cron` has a `+`, and is 400 days longer than the time to the next due time.
 
@@ -16,6 +16,7 @@ use crate::node::{Content, Kind};
 use crate::options::LockOptions;
 use crate::quorum::Schedule;
 use crate::token::LockOwner;
+use crate::util::time::random;
 use crate::util::wall_clock::{after, span};
 
 /// How long the table keeps the receipt of a tick that is a time. It covers a yearly job.
@@ -45,7 +46,12 @@ impl Mark {
     pub(super) fn text(&self) -> Vec<u8> {
         let life = self.age.saturating_add(self.left).as_millis().to_string();
         let hash = self.request_hash.as_deref().unwrap_or(b"-");
-        let owner = self.owner.as_ref().map_or(&b"-"[..], |owner| &owner.0);
+        // Each pin changes the text, so an operator who clears the mark notices a retry.
+        let pinned = format!("-{}", random().unwrap_or(0));
+        let owner = self
+            .owner
+            .as_ref()
+            .map_or(pinned.as_bytes(), |owner| &owner.0);
         [b"1 mark", hash, life.as_bytes(), owner].join(&b' ')
     }
 
@@ -94,7 +100,7 @@ pub(super) fn write(
 }
 
 /// The receipt for a value, or for the reason why there is none.
-pub(super) fn result(options: &LockOptions, json: &Result<Vec<u8>, String>) -> Vec<u8> {
+pub(crate) fn result(options: &LockOptions, json: &Result<Vec<u8>, String>) -> Vec<u8> {
     let hash = options.request_hash().unwrap_or(b"-");
     match json {
         Ok(json) => [b"1 result", hash, json].join(&b' '),
@@ -153,7 +159,7 @@ impl Stored {
                     request_hash: given(request),
                     age: age(life),
                     left: self.left,
-                    owner: given(owner).map(LockOwner),
+                    owner: (!owner.starts_with(b"-")).then(|| LockOwner(owner.into())),
                 }))
             }
             b"run" => {

@@ -6,9 +6,11 @@
 //! | point of no return | writes a mark, and passes | pins the mark, and does not pass | does not pass |
 //! | take back | | deletes its own mark, unless that is pinned | |
 //! | success | writes the result | writes the result | the first result stays |
+//! | late success | | writes the result, if the call has written or pinned that mark | |
 //!
 //! A body may continue after it has found a mark, if its provider detects repeats. That is why it pins the mark.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,18 +22,19 @@ use super::Database;
 use super::limits::{Limits, pause};
 use super::locked_row::{self, Row};
 use super::receipt::{self, Done, Mark, Receipt};
-use crate::error::LockError;
+use crate::error::{LockError, Redacted};
 use crate::lease::{LeaseInner, MarkTable};
 use crate::node::Content;
 use crate::options::LockOptions;
 use crate::quorum::{Marks, Quorum};
+use crate::telemetry::CALL_LINES;
 use crate::token::LockOwner;
 use crate::util::time::Backoff;
 
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// For this time, a process tries to take its mark back.
-const TAKES_BACK_FOR: Duration = Duration::from_secs(3600);
+/// For this time, a process tries to store a result, or to take its mark back.
+const KEEPS_TRYING_FOR: Duration = Duration::from_secs(3600);
 
 /// The row of one call.
 pub(crate) struct ResultRow<D> {
@@ -40,6 +43,9 @@ pub(crate) struct ResultRow<D> {
     options: LockOptions,
     /// The owner of its mark. It is set before that mark is sent.
     owner: OnceLock<LockOwner>,
+    /// The end of the mark that it has written or pinned.
+    mark_ends: OnceLock<u128>,
+    has_replaced_mark: AtomicBool,
     /// A mark that a function without `database` has left in Redis.
     in_redis: OnceLock<Marks>,
 }
@@ -58,6 +64,8 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             quorum: Arc::clone(&lease.quorum),
             options: lease.options.clone(),
             owner: OnceLock::new(),
+            mark_ends: OnceLock::new(),
+            has_replaced_mark: AtomicBool::new(false),
             in_redis: OnceLock::new(),
         }
     }
@@ -98,28 +106,79 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     }
 
     /// Stores the result. Returns the result of another function if that was first.
-    pub(crate) async fn store(
+    pub(crate) async fn store(&self, text: &[u8]) -> Result<Option<Content>, LockError> {
+        self.repeat(self.limits().step(), |limits| {
+            self.write(limits, text, false)
+        })
+        .await
+    }
+
+    /// Keeps trying in a task, for which a shutdown waits. Returns false if the call has no mark, or the manager has no room.
+    pub(crate) fn store_later(self: Arc<Self>, text: Vec<u8>) -> bool {
+        let room = self
+            .mark_ends
+            .get()
+            .and_then(|_| self.quorum.capacity.late_write(text.len()));
+        let (Some(room), Ok(runtime)) = (room, Handle::try_current()) else {
+            return false;
+        };
+        let counted = Counted::new(&self.quorum);
+        runtime.spawn(async move {
+            let write = |limits| self.write(limits, &text, true);
+            let (stored, name) = (
+                self.repeat(KEEPS_TRYING_FOR, write).await,
+                self.options.name,
+            );
+            if let Err(error) = stored
+                && let Some(left_out) = CALL_LINES.may_log(name, "not stored later")
+            {
+                let reason = format!("the process no longer tries: {}", Redacted(&error));
+                tracing::error!(name, reason, left_out, "result not stored");
+            }
+            drop((room, counted));
+        });
+        true
+    }
+
+    /// `is_late`: the call has released its lock, so an operator may have cleared its mark, and a retry may have written another one.
+    async fn write(
         &self,
-        json: &Result<Vec<u8>, String>,
+        limits: Limits<'_>,
+        text: &[u8],
+        is_late: bool,
     ) -> Result<Option<Content>, LockError> {
-        let text = &receipt::result(&self.options, json);
-        let once = |limits| async move {
-            match self.lock(limits, None).await? {
-                (row, Has::Result(first)) => {
-                    let is_own = row.found.as_ref().is_some_and(|found| found.text == *text);
-                    row.confirm().await.map(|()| (!is_own).then_some(first))
+        let (row, has) = self.lock(limits, None).await?;
+        let has_own_mark = matches!(&has, Has::Mark(mark) if self.mark_ends.get() == Some(&row.end_after(mark.left)));
+        let first = match has {
+            Has::Result(first) => {
+                let is_own = row.found.as_ref().is_some_and(|found| found.text == text);
+                row.confirm().await?;
+                (!is_own).then_some(first)
+            }
+            _ if is_late && !has_own_mark => {
+                row.leave().await;
+                return Ok(None);
+            }
+            has => {
+                let written = row.replace(text, self.options.result_life()).await;
+                // A commit without an answer may have replaced it too.
+                let may_be_written =
+                    matches!(written, Ok(()) | Err(LockError::CommitUnknown { .. }));
+                if matches!(has, Has::Mark(_)) && !has_own_mark && may_be_written {
+                    self.has_replaced_mark.store(true, Ordering::Release);
                 }
-                (row, _) => {
-                    let life = self.options.result_life();
-                    row.replace(text, life).await.map(|()| None)
-                }
+                written.map(|()| None)?
             }
         };
-        let first = self.repeat(self.limits().step(), once).await?;
         if let Some(marks) = self.in_redis.get() {
             marks.clone().delete().await;
         }
         Ok(first)
+    }
+
+    /// Whether its result has replaced a mark of which its body did not know.
+    pub(crate) fn has_replaced_mark(&self) -> bool {
+        self.has_replaced_mark.load(Ordering::Acquire)
     }
 
     /// Repeats a step that must not get lost, for this time or until the end of a shutdown.
@@ -177,15 +236,22 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 let owner = self.quorum.new_owner().map_err(|_| no_owner())?;
                 mark.owner = Some(self.owner.get_or_init(|| owner).clone());
                 mark.request_hash = self.options.request_hash().map(Box::from);
-                return row.replace(&mark.text(), life).await;
+                return self.write_mark(row, &mark).await;
             }
         }
         let refusal = mark.refusal(&self.options);
         match refusal {
-            LockError::InDoubt { .. } => row.replace(&mark.text(), mark.left).await?,
+            LockError::InDoubt { .. } => self.write_mark(row, &mark).await?,
             _ => row.leave().await,
         }
         Err(refusal)
+    }
+
+    async fn write_mark(&self, row: Row<'_, D::Session>, mark: &Mark) -> Result<(), LockError> {
+        let ends = row.end_after(mark.left);
+        row.replace(&mark.text(), mark.left).await?;
+        self.mark_ends.get_or_init(|| ends);
+        Ok(())
     }
 
     async fn delete_own_mark(&self, limits: Limits<'_>) -> Result<(), LockError> {
@@ -206,8 +272,8 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             let first = self.repeat(self.limits().step(), delete).await;
             let has_failed = first.is_err();
             drop((sender.send(first), counted));
-            if has_failed {
-                drop(self.repeat(TAKES_BACK_FOR, delete).await);
+            if has_failed && let Some(_room) = self.quorum.capacity.late_write(0) {
+                drop(self.repeat(KEEPS_TRYING_FOR, delete).await);
             }
         });
         Some(answer)

@@ -254,6 +254,12 @@ pub(super) const SHARE_TABLE: [&str; 2] = [
     "SELECT '-'::bytea FROM pg_index WHERE indrelid = 'lock_claims_v1'::regclass AND pg_relation_size(indexrelid) < 0",
 ];
 
+/// Returns a row if a commit of this user has waited for a standby for more than a second.
+pub(super) const COMMITS_WAIT: &str = concat!(
+    "SELECT '-'::bytea FROM pg_stat_activity WHERE wait_event = 'SyncRep' ",
+    "AND (statement_timestamp() - query_start < interval '1s') IS NOT TRUE LIMIT 1",
+);
+
 /// Fails with `25P01` if the connection is in no transaction.
 pub(super) const NEEDS_TRANSACTION: &str = "SAVEPOINT lock_runtime";
 

@@ -55,7 +55,10 @@ impl Lease {
     /// result deletes the mark, but an `Err` or a crash leaves it. So return a definite refusal, such as a declined card, as `Ok`.
     ///
     /// If the commit of a mark gets no answer, the process tries for an hour to take that mark back. If the database is away after the function,
-    /// the call tries to store the result for one TTL, and for at least 10 seconds. Then it returns its value, and the mark stays.
+    /// the call tries to store the result for one TTL, and for at least 10 seconds. Then it returns its value, and the process
+    /// keeps trying for an hour. A manager keeps up to 4,096 such writes, with 16 MiB together.
+    ///
+    /// Each `Ok` of the function replaces the mark of an earlier call. So return none before this point, such as "sold out".
     ///
     /// Needs the feature `remember`.
     ///

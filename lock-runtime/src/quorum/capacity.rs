@@ -1,7 +1,10 @@
 //! How much a manager takes on. Beyond that, it refuses new calls, so that the locks that it holds are safe.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Quorum;
 use crate::error::LockError;
@@ -17,14 +20,40 @@ pub(crate) fn window(node_timeout: Duration) -> usize {
     requests.unwrap_or(usize::MAX).clamp(128, 2_048)
 }
 
-#[derive(Debug, Default)]
+/// The bytes of all writes that wait for a database after their calls, and the least that one counts. So there are at most 4,096.
+const LATE_BYTES: (usize, usize) = (16 << 20, 4 << 10);
+
+#[derive(Debug)]
 pub(crate) struct Capacity {
     /// The locks that calls wait for.
     wanted: AtomicUsize,
     renewals_are_late: AtomicBool,
+    late_writes: Arc<Semaphore>,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self {
+            wanted: AtomicUsize::new(0),
+            renewals_are_late: AtomicBool::new(false),
+            late_writes: Arc::new(Semaphore::new(LATE_BYTES.0)),
+        }
+    }
 }
 
 impl Capacity {
+    /// The room for a write that is repeated in the background. `None`: there is none.
+    #[cfg_attr(
+        not(feature = "remember"),
+        allow(dead_code, reason = "it is for results")
+    )]
+    pub(crate) fn late_write(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = bytes.max(LATE_BYTES.1).try_into().ok()?;
+        Arc::clone(&self.late_writes)
+            .try_acquire_many_owned(bytes)
+            .ok()
+    }
+
     pub(crate) fn set_renewals_are_late(&self, are_late: bool) {
         self.renewals_are_late.store(are_late, Ordering::Relaxed);
     }

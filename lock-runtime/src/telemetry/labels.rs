@@ -83,6 +83,8 @@ labels! {
         Superseded = "superseded",
         /// A function has passed its point of no return, and has no result.
         InDoubt = "in_doubt",
+        /// A result has replaced a mark that its function has neither written nor found.
+        ReplacedMark = "replaced_mark",
     }
 
     /// How a call with `database` has ended, if it got as far as the database.

@@ -44,6 +44,7 @@ macro_rules! driver_tests {
                 rule::a_call_can_be_cancelled_at_each_await
                 rule::a_nested_transaction_is_a_savepoint
                 rule::a_commit_waits_for_the_standby
+                rule::abandoned_commits_do_not_use_up_the_connections_of_the_server
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
                 errors::a_transaction_that_ends_early_leaves_a_doubt

@@ -172,3 +172,28 @@ pub async fn a_commit_waits_for_the_standby<D: Driver>() {
         "{ended:?}"
     );
 }
+
+/// The server keeps the connection of a commit that waits for a standby, even after its client has closed it.
+pub async fn abandoned_commits_do_not_use_up_the_connections_of_the_server<D: Driver>() {
+    let (primary, pool) = start::<D>(2).await;
+    let mut standby = primary.synchronous_standby();
+    standby.stop();
+    let call =
+        async |key: &str| book_and::<D>(lock(key).ttl(super::TTL / 3), &pool, "SELECT 1").await;
+    for ended in join_all(["a", "b"].map(call)).await {
+        assert!(
+            matches!(ended, Err(LockError::CommitUnknown { .. })),
+            "{ended:?}"
+        );
+    }
+    for ended in join_all(["c", "d"].map(call)).await {
+        assert!(
+            matches!(ended, Err(LockError::DatabaseDown { .. })),
+            "{ended:?}"
+        );
+    }
+    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    assert_eq!(primary.query(waits), "2");
+    standby.start_again();
+    crate::eventually_async(4 * DEADLINE, "calls commit again", || call("e")).await;
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::transaction::while_held;
 use super::{Json, NotRun, Outcome, Store, Success, log_missing_value};
 use crate::database::results::ResultRow;
-use crate::database::{Database, SharedDatabase};
+use crate::database::{Database, SharedDatabase, receipt};
 use crate::error::{LockError, Redacted};
 use crate::lease::LeaseInner;
 use crate::options::Storage;
@@ -50,7 +50,19 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
     async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         log_missing_value(lease, json.as_ref());
         let json = json.unwrap_or_else(|| Err("it has no value".into()));
-        let (outcome, success, reason) = match self.0.store(&json).await {
+        let (name, text) = (lease.options.name, receipt::result(&lease.options, &json));
+        let stored = self.0.store(&text).await;
+        if self.0.has_replaced_mark() {
+            lease.metrics.result(ResultOutcome::ReplacedMark);
+            if let Some(left_out) = CALL_LINES.may_log(name, "replaced mark") {
+                tracing::warn!(
+                    name,
+                    left_out,
+                    "a result has replaced the mark of an earlier call, although its function has not reached its point of no return"
+                );
+            }
+        }
+        let (outcome, success, reason) = match stored {
             Ok(None) if json.is_ok() => (ResultOutcome::Fresh, Success::Committed, None),
             Ok(None) => (ResultOutcome::WithoutValue, Success::Committed, None),
             Ok(Some(first)) => {
@@ -60,13 +72,17 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
             }
             Err(error) => {
                 lease.quorum.counters.results_unconfirmed.add();
-                let reason = format!("the function may run again: {}", Redacted(&error));
+                let risk = if self.0.store_later(text) {
+                    "the process keeps trying"
+                } else {
+                    "the function may run again"
+                };
+                let reason = format!("{risk}: {}", Redacted(&error));
                 let success = Success::Unconfirmed;
                 (ResultOutcome::Unconfirmed, success, Some(reason))
             }
         };
         lease.metrics.result(outcome);
-        let name = lease.options.name;
         if let Some(reason) = reason
             && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
         {

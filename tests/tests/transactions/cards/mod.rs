@@ -1,6 +1,7 @@
 //! `database` without `transaction`, and `nothing_happened`.
 
 mod faulty;
+mod late;
 mod with_transactions;
 
 use super::*;
@@ -158,7 +159,7 @@ async fn a_mark_that_another_call_has_found_stays_and_keeps_its_age() {
     ));
     let mark = postgres.query(RECEIPT);
     assert!(
-        mark.starts_with("1 mark ") && mark.ends_with(" 3600000 -"),
+        mark.starts_with("1 mark ") && mark.contains(" 3600000 -"),
         "{mark}"
     );
     let doubt = lock_error(pay(&db, 500, Provider::Refuses).await);
@@ -274,12 +275,13 @@ async fn a_mark_and_a_replay_wait_for_the_standby() {
     let mut standby = primary.synchronous_standby();
     pay(&db, 500, Provider::Charges(1)).await.unwrap();
     standby.stop();
-    for (key, waiting) in [("pay", "1"), ("new", "2")] {
+    let calls = ["pay", "new"].map(|key| {
         let lock = request(&alone(), key, 500).database(&db);
-        tokio::select! {
-            ended = lock.run(|lease| charge(lease, Provider::LosesAnswer)) => panic!("{key} has not waited: {ended:?}"),
-            () = until(&primary, WAITS, waiting) => {}
-        }
+        Box::pin(lock.run(|lease| charge(lease, Provider::LosesAnswer)))
+    });
+    tokio::select! {
+        (ended, ..) = futures_util::future::select_all(calls) => panic!("it has not waited: {ended:?}"),
+        () = until(&primary, WAITS, "2") => {}
     }
     primary.stop();
 }
