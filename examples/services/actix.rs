@@ -2,15 +2,18 @@
 
 mod pay;
 mod payment;
+mod provider;
+mod serve;
 mod shop;
 mod stop;
+mod wallet;
 
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, post};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer};
 use lock_runtime::{LockManager, install};
-use pay::pay;
 use payment::{Outcome, Payment, status};
+use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 use tokio::runtime::Handle;
@@ -36,19 +39,19 @@ async fn handle(
         return HttpResponse::BadRequest().body("send an Idempotency-Key of 1 to 255 characters");
     };
     // The runtime of a worker ends with its last connection. That would stop a payment whose client has hung up.
-    let paid = main_runtime.spawn(pay(Shop::clone(&shop), payment)).await;
+    let paid = main_runtime
+        .spawn(accept(Shop::clone(&shop), payment))
+        .await;
     match paid.unwrap_or_else(|panic| Err(panic.into())) {
         Ok(Outcome::Declined) => HttpResponse::PaymentRequired().finish(),
+        Ok(Outcome::GivenUp) => HttpResponse::Gone().finish(),
         Ok(outcome) => HttpResponse::Ok().json(outcome),
-        Err(error) => {
-            eprintln!("payment failed: {error:#}");
-            match StatusCode::from_u16(status(&error)) {
-                Ok(StatusCode::TOO_MANY_REQUESTS) => HttpResponse::TooManyRequests()
-                    .insert_header(("retry-after", "1"))
-                    .finish(),
-                other => HttpResponse::new(other.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)),
-            }
-        }
+        Err(error) => match StatusCode::from_u16(status(&error)) {
+            Ok(StatusCode::TOO_MANY_REQUESTS) => HttpResponse::TooManyRequests()
+                .insert_header(("retry-after", "1"))
+                .finish(),
+            other => HttpResponse::new(other.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)),
+        },
     }
 }
 
@@ -56,15 +59,16 @@ async fn handle(
 async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
-    let shop = Data::new(Shop::from_env().await?);
+    let shop = start(&locks).await?;
+    let shared = Data::new(shop.clone());
     let main_runtime = Data::new(Handle::current());
     let server = HttpServer::new(move || {
         App::new()
-            .app_data(shop.clone())
+            .app_data(shared.clone())
             .app_data(main_runtime.clone())
             .route("/pay", post().to(handle))
     })
     .shutdown_signal(sigterm()?)
     .bind(setting("LISTEN")?)?;
-    serve_then_shut_down(server.run(), &locks).await
+    serve_then_shut_down(server.run(), &shop, &locks).await
 }

@@ -12,14 +12,17 @@
 
 mod pay;
 mod payment;
+mod provider;
+mod serve;
 mod shop;
 mod stop;
+mod wallet;
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, Router, extract::State, routing::post};
 use lock_runtime::{LockManager, install};
-use pay::pay;
 use payment::{Outcome, Payment, status};
+use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 
@@ -42,16 +45,14 @@ async fn handle(
         StatusCode::BAD_REQUEST,
         "send an Idempotency-Key of 1 to 255 characters",
     ))?;
-    match pay(shop, payment).await {
+    match accept(shop, payment).await {
         Ok(Outcome::Declined) => Err(StatusCode::PAYMENT_REQUIRED.into()),
+        Ok(Outcome::GivenUp) => Err(StatusCode::GONE.into()),
         Ok(outcome) => Ok(Json(outcome)),
-        Err(error) => {
-            eprintln!("payment failed: {error:#}");
-            Err(match StatusCode::from_u16(status(&error)) {
-                Ok(busy @ StatusCode::TOO_MANY_REQUESTS) => (busy, [("retry-after", "1")]).into(),
-                other => other.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR).into(),
-            })
-        }
+        Err(error) => Err(match StatusCode::from_u16(status(&error)) {
+            Ok(busy @ StatusCode::TOO_MANY_REQUESTS) => (busy, [("retry-after", "1")]).into(),
+            other => other.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR).into(),
+        }),
     }
 }
 
@@ -59,9 +60,10 @@ async fn handle(
 async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
+    let shop = start(&locks).await?;
     let routes = Router::new().route("/pay", post(handle));
-    let routes = routes.with_state(Shop::from_env().await?);
+    let routes = routes.with_state(shop.clone());
     let listener = tokio::net::TcpListener::bind(setting("LISTEN")?).await?;
     let server = axum::serve(listener, routes).with_graceful_shutdown(sigterm()?);
-    serve_then_shut_down(server, &locks).await
+    serve_then_shut_down(server, &shop, &locks).await
 }

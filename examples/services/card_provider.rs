@@ -1,67 +1,65 @@
 //! Stands for a card provider, so that you can try the services. It accepts each charge, and prints it.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::time::Duration;
+use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
 /// Like a real provider, it does not keep its keys forever.
-const MAX_KEYS: usize = 100_000;
+const MOST_CHARGES: usize = 100_000;
 
-#[derive(Default)]
-struct Provider {
-    last_number: u64,
-    /// The oldest key is first.
-    keys: VecDeque<(String, u64)>,
+/// The reference and the number of each charge. The oldest one is first.
+type Charges = Arc<Mutex<VecDeque<(String, u64)>>>;
+
+#[derive(serde::Deserialize)]
+struct Order {
+    id: String,
+    cents: u64,
 }
 
-impl Provider {
-    fn answer(&mut self, mut stream: TcpStream) -> Result<()> {
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-        let mut line = String::new();
-        BufReader::new(&stream).take(1024).read_line(&mut line)?;
-        let [action, id, cents, _process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-            bail!("not a request: {line:?}");
-        };
-        let number = match action {
-            "charge" => self.charge(id, cents),
-            "charge_with_key" => self.charge_once(id, cents),
-            _ => bail!("unknown action: {action}"),
-        };
-        Ok(write!(stream, r#"{{"charge":{number}}}"#)?)
-    }
-
-    fn charge(&mut self, id: &str, cents: &str) -> u64 {
-        self.last_number += 1;
-        let number = self.last_number;
-        println!("charge {number}: {cents} cents for {id}");
-        number
-    }
-
-    fn charge_once(&mut self, key: &str, cents: &str) -> u64 {
-        if let Some((_, number)) = self.keys.iter().find(|(known, _)| known == key) {
-            return *number;
-        }
-        if self.keys.len() == MAX_KEYS {
-            self.keys.pop_front();
-        }
-        let number = self.charge(key, cents);
-        self.keys.push_back((key.to_owned(), number));
-        number
-    }
+fn known(charges: &VecDeque<(String, u64)>, id: &str) -> Option<Json<Value>> {
+    let (_, number) = charges.iter().find(|(known, _)| known == id)?;
+    Some(Json(json!({"charge": number})))
 }
 
-fn main() -> Result<()> {
+async fn charge(
+    State(charges): State<Charges>,
+    headers: HeaderMap,
+    Json(Order { id, cents }): Json<Order>,
+) -> Json<Value> {
+    let mut charges = charges.lock().await;
+    if let Some(first) = known(&charges, &id).filter(|_| headers.contains_key("idempotency-key")) {
+        return first;
+    }
+    let number = charges.back().map_or(1, |(_, last)| last + 1);
+    println!("charge {number}: {cents} cents for {id}");
+    if charges.len() == MOST_CHARGES {
+        charges.pop_front();
+    }
+    charges.push_back((id, number));
+    Json(json!({"charge": number}))
+}
+
+async fn find(
+    State(charges): State<Charges>,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, StatusCode> {
+    known(&*charges.lock().await, &id).ok_or(StatusCode::NOT_FOUND)
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
     let address = std::env::var("PROVIDER").context("set the variable PROVIDER")?;
-    let listener = TcpListener::bind(&address)?;
+    let listener = tokio::net::TcpListener::bind(&address).await?;
     println!("listening on {address}");
-    let mut provider = Provider::default();
-    for stream in listener.incoming() {
-        if let Err(error) = provider.answer(stream?) {
-            eprintln!("request failed: {error:#}");
-        }
-    }
-    Ok(())
+    let routes = Router::new()
+        .route("/charges", post(charge))
+        .route("/charges/{id}", get(find));
+    Ok(axum::serve(listener, routes.with_state(Charges::default())).await?)
 }

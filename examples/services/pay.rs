@@ -1,66 +1,165 @@
-//! The three recipes of `docs/payments.md`. Keep the one that you need, and name it `pay`.
+//! A card payment in three steps: open it, charge the card, book it. A job finishes what a call has left open.
+//!
+//! `docs/payments.md` explains it. Each replica starts the job, as `serve.rs` does.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Result, bail, ensure};
 use lock_runtime::{LockError, distributed_lock};
+use sqlx::PgConnection;
 
-use crate::payment::{Outcome, Payment};
-use crate::shop::Shop;
+use crate::payment::{OtherOrder, Outcome, Payment};
+use crate::shop::{PLACES_OF_JOB, Shop};
+use crate::wallet;
 
-#[distributed_lock(keys = ["pay:{payment.id}", "account:{payment.customer}"], ttl = "8s", wait = "5s",
-    remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
-async fn pay_from_balance(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
-    if shop.balance(tx, payment.customer).await? < payment.cents {
-        return Ok(Outcome::Declined);
-    }
-    shop.debit(tx, &payment).await
-}
+/// After this time, the job takes over. It finishes a charge that has begun, and otherwise gives the payment up.
+const BEGIN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Shorter than the life of the provider's keys, by more than a call can take.
-const MAY_REPEAT_FOR: Duration = Duration::from_secs(5 * 3600);
+/// Shorter than `remember`. Later, a missing mark proves nothing.
+const MARKS_LAST: Duration = Duration::from_secs(360 * 24 * 3600);
 
-#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
-    database = shop.db, lease = lease, on_lost = continue)]
-async fn pay_with_key(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
-    if let Some(outcome) = shop.booking(&payment).await? {
+pub(crate) async fn pay(shop: Shop, payment: Payment) -> Result<Outcome> {
+    let row = open(&shop, &payment).await?;
+    if let Some(outcome) = row.outcome {
         return Ok(outcome);
     }
+    ensure!(row.age < MARKS_LAST, "a person must resolve this payment");
+    let is_late = row.age >= BEGIN_WITHIN;
+    if is_late {
+        match give_up(shop.clone(), payment.id.clone(), false).await {
+            // A charge may have begun, so finish it.
+            Err(LockError::Conflict { .. } | LockError::InDoubt { .. }) => {}
+            given_up => return book(&shop, &payment, given_up?).await,
+        }
+    }
+    let outcome = match charge(shop.clone(), payment.clone(), is_late).await {
+        // The mark or the result is that of `give_up`.
+        Err(error) if matches!(error.downcast_ref(), Some(LockError::Conflict { .. })) => {
+            give_up(shop.clone(), payment.id.clone(), true).await?
+        }
+        outcome => outcome?,
+    };
+    book(&shop, &payment, outcome).await
+}
+
+/// Add nothing to this body. Each `Ok` must come from the provider, because it replaces the mark.
+#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", max_hold = "1m", name = "charge",
+    remember = "365d", request = &payment, database = shop.db, lease = lease)]
+async fn charge(shop: Shop, payment: Payment, is_late: bool) -> Result<Outcome> {
     match lease.point_of_no_return().await {
-        Err(LockError::InDoubt { age, .. }) if age < MAY_REPEAT_FOR => {}
+        Err(LockError::InDoubt { age, .. }) if age < shop.provider.may_repeat_for(&payment) => {}
+        Err(doubt @ LockError::InDoubt { .. }) => {
+            return Ok(shop.provider.find_charge(&payment).await?.ok_or(doubt)?);
+        }
+        // An earlier mark has just been taken back, and its client has got an error.
+        Ok(()) if is_late => {
+            lease.nothing_happened().await?;
+            bail!("it is too late to begin this charge");
+        }
         passed => passed?,
     }
-    match shop.charge_with_key(&payment.id, &payment).await {
-        Ok(outcome) => shop.book(&payment, outcome).await,
-        Err(error) if error.is_connect() => {
-            lease.nothing_happened().await?;
-            Err(error.into())
-        }
-        Err(error) => Err(error.into()),
+    let answer = shop.provider.send_charge(&payment).await;
+    if answer.as_ref().is_err_and(reqwest::Error::is_connect) {
+        lease.nothing_happened().await?;
     }
+    Ok(answer?)
 }
 
-#[distributed_lock(key = "pay:{payment.id}", ttl = "8s", wait = "5s", remember = "365d", request = &payment,
-    database = shop.db, lease = lease)]
-async fn pay_at_most_once(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
-    if let Some(outcome) = shop.booking(&payment).await? {
-        return Ok(outcome);
+/// It has the key of `charge`, but another `request`. So whichever of the two comes second gets `Conflict`.
+/// Inside `charge`, its mark would look like that of a charge, and another call would repeat that charge.
+///
+/// A mark that it finds is from an earlier `give_up`, or from a charge without a `request`, as an upgrade leaves it. Only the first
+/// kind gives `charge` a `Conflict`. So it only replaces a mark if `charge_is_refused`.
+#[distributed_lock(key = "pay:{id}", ttl = "8s", wait = "5s", name = "charge",
+    remember = "365d", request = ("give up", &id), database = shop.db, lease = lease)]
+async fn give_up(shop: Shop, id: String, charge_is_refused: bool) -> Result<Outcome, LockError> {
+    match lease.point_of_no_return().await {
+        Err(LockError::InDoubt { .. }) if charge_is_refused => {}
+        passed => passed?,
     }
-    lease.point_of_no_return().await?;
-    match shop.charge(&payment).await {
-        Ok(outcome) => shop.book(&payment, outcome).await,
-        Err(error) if error.is_connect() => {
-            lease.nothing_happened().await?;
-            Err(error.into())
-        }
-        Err(error) => Err(error.into()),
-    }
+    Ok(Outcome::GivenUp)
 }
 
-/// So that you can try all three, the last digit of the customer chooses the recipe.
-pub(crate) async fn pay(shop: Shop, payment: Payment) -> anyhow::Result<Outcome> {
-    match payment.customer % 10 {
-        1 => pay_from_balance(shop, payment).await,
-        2 => pay_with_key(shop, payment).await,
-        _ => pay_at_most_once(shop, payment).await,
+/// Refuse an order only here, and only if the age of its row is zero. An older row may have a charge.
+/// With `redis = optional`, PostgreSQL frees the rows of a silent connection after `ttl`.
+#[distributed_lock(key = "payment:{payment.id}", ttl = "8s", wait = "5s", max_hold = "20s",
+    database = shop.db, transaction = tx, redis = optional)]
+async fn open(shop: &Shop, payment: &Payment) -> Result<Row> {
+    lock_row(tx, payment).await
+}
+
+#[distributed_lock(key = "payment:{payment.id}", ttl = "8s", wait = "5s", max_hold = "20s",
+    database = shop.db, transaction = tx, redis = optional)]
+async fn book(shop: &Shop, payment: &Payment, outcome: Outcome) -> Result<Outcome> {
+    if let Some(first) = lock_row(tx, payment).await?.outcome {
+        return Ok(first);
     }
+    let close = sqlx::query("UPDATE payments SET outcome = $2 WHERE id = $1");
+    let close = close
+        .bind(&payment.id)
+        .bind(serde_json::to_string(&outcome)?);
+    close.execute(&mut *tx).await?;
+    if let Outcome::Charge(_) = outcome {
+        wallet::top_up(tx, payment).await?;
+    }
+    Ok(outcome)
+}
+
+/// It spawns the payments, so that a slow one delays no other.
+#[distributed_lock(key = "job:payments", ttl = "8s", max_hold = "20s", every = "5s")]
+pub(crate) async fn finish_open_payments(shop: &Shop) -> Result<()> {
+    let due = sqlx::query_as(
+        "SELECT id, customer, cents FROM payments WHERE outcome IS NULL AND due < now() ORDER BY due LIMIT $1",
+    );
+    for (id, customer, cents) in due
+        .bind(i64::from(PLACES_OF_JOB))
+        .fetch_all(&shop.db)
+        .await?
+    {
+        let Ok(place) = Arc::clone(&shop.places_of_job).try_acquire_owned() else {
+            break;
+        };
+        let (shop, payment) = (
+            shop.clone(),
+            Payment {
+                id,
+                customer,
+                cents,
+            },
+        );
+        tokio::spawn(async move {
+            if let Err(error) = pay(shop, payment.clone()).await {
+                tracing::error!(payment.id, "payment is still open: {error:#}");
+            }
+            drop(place);
+        });
+    }
+    Ok(())
+}
+
+struct Row {
+    outcome: Option<Outcome>,
+    age: Duration,
+}
+
+/// Inserts the row if it is absent, and locks it. Each try postpones the next one by a tenth of the age, and by at most a minute.
+/// So rows that stay open do not crowd out the others, and none waits for long after an outage.
+async fn lock_row(tx: &mut PgConnection, payment: &Payment) -> Result<Row> {
+    let upsert = sqlx::query_as(
+        "INSERT INTO payments AS p (id, customer, cents, due) VALUES ($1, $2, $3, now() + $4) \
+         ON CONFLICT (id) DO UPDATE SET due = greatest(p.due, now() + least((now() - p.created) / 10, $4)) \
+         RETURNING cents, outcome, abs(extract(epoch FROM now() - created))::float8",
+    );
+    let upsert = upsert
+        .bind(&payment.id)
+        .bind(payment.customer)
+        .bind(payment.cents);
+    let (cents, outcome, age): (i64, Option<String>, f64) =
+        upsert.bind(BEGIN_WITHIN).fetch_one(tx).await?;
+    ensure!(cents == payment.cents, OtherOrder);
+    Ok(Row {
+        outcome: outcome.as_deref().map(serde_json::from_str).transpose()?,
+        age: Duration::try_from_secs_f64(age)?,
+    })
 }

@@ -4,7 +4,7 @@ use lock_runtime::LockError;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(crate) struct Payment {
     /// 32 hexadecimal digits. Each retry has the same id, even if the database has lost its rows.
     pub(crate) id: String,
@@ -36,6 +36,8 @@ impl Payment {
 pub(crate) enum Outcome {
     Charge(u64),
     Declined,
+    /// The charge has not begun in time, and never will.
+    GivenUp,
 }
 
 /// The id of a payment has a booking for another amount.
@@ -43,10 +45,15 @@ pub(crate) enum Outcome {
 #[error("the key was used for another order")]
 pub(crate) struct OtherOrder;
 
+#[derive(Debug, thiserror::Error)]
+#[error("too many payments are running")]
+pub(crate) struct TooMany;
+
 pub(crate) fn status(error: &anyhow::Error) -> u16 {
     match error.downcast_ref::<LockError>() {
         Some(error) => error.http_status(),
         None if error.is::<OtherOrder>() => 422,
+        None if error.is::<TooMany>() => 503,
         None => 500,
     }
 }

@@ -7,6 +7,8 @@ use lock_runtime::LockManager;
 use tokio::signal;
 use tokio::time::{Instant, sleep_until};
 
+use crate::shop::Shop;
+
 /// Kubernetes kills the process 30 seconds after `SIGTERM`.
 const GRACE: Duration = Duration::from_secs(25);
 
@@ -24,6 +26,7 @@ pub(crate) fn sigterm() -> io::Result<impl Future<Output = ()>> {
 /// Runs a server that stops at `SIGTERM`, and then shuts the locks down. Both together have the time of `GRACE`.
 pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error>>(
     server: impl IntoFuture<Output = Result<(), E>>,
+    shop: &Shop,
     locks: &LockManager,
 ) -> anyhow::Result<()> {
     let (signal, mut deadline) = (sigterm()?, None);
@@ -31,11 +34,15 @@ pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error>>(
         signal.await;
         sleep_until(*deadline.insert(Instant::now() + GRACE)).await;
     };
+    let drained = async {
+        server.await.map_err(Into::into)?;
+        shop.until_idle().await
+    };
     let outcome = tokio::select! {
-        outcome = server => outcome.map_err(Into::into),
+        outcome = drained => outcome,
         () = too_late => Ok(()),
     };
-    // Payments whose clients have hung up may still run.
+    // A charge of the job may still run.
     let left = deadline.map_or(GRACE, |deadline| deadline - Instant::now());
     let stopped = locks.shutdown(left).await.stopped;
     anyhow::ensure!(stopped == 0, "{stopped} payments were stopped halfway");

@@ -3,14 +3,17 @@
 mod pay;
 mod payment;
 mod proto;
+mod provider;
+mod serve;
 mod shop;
 mod stop;
+mod wallet;
 
 use lock_runtime::{LockManager, install};
-use pay::pay;
 use payment::{Outcome, Payment, status};
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
+use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
 use stop::{serve_then_shut_down, sigterm};
 use tonic::{Request, Response, Status, transport::Server};
@@ -27,18 +30,16 @@ impl Payments for Shop {
         let payment = payment.ok_or_else(|| {
             Status::invalid_argument("send an idempotency_key of 1 to 255 characters")
         })?;
-        match pay(self.clone(), payment).await {
+        match accept(self.clone(), payment).await {
             Ok(Outcome::Charge(charge)) => Ok(Response::new(PayReply { charge })),
             Ok(Outcome::Declined) => Err(Status::failed_precondition("declined")),
-            Err(error) => {
-                eprintln!("payment failed: {error:#}");
-                Err(match status(&error) {
-                    422 => Status::already_exists("this key was used for another order"),
-                    429 => Status::resource_exhausted("this payment is running, try again"),
-                    503 => Status::unavailable("try again later"),
-                    _ => Status::internal("internal error"),
-                })
-            }
+            Ok(Outcome::GivenUp) => Err(Status::aborted("given up, use a new key")),
+            Err(error) => Err(match status(&error) {
+                422 => Status::already_exists("this key was used for another order"),
+                429 => Status::resource_exhausted("this payment is running, try again"),
+                503 => Status::unavailable("try again later"),
+                _ => Status::internal("internal error"),
+            }),
         }
     }
 }
@@ -47,8 +48,9 @@ impl Payments for Shop {
 async fn main() -> anyhow::Result<()> {
     let locks = LockManager::from_env()?;
     install(locks.clone())?;
-    let service = PaymentsServer::new(Shop::from_env().await?);
+    let shop = start(&locks).await?;
+    let service = PaymentsServer::new(shop.clone());
     let address = setting("LISTEN")?.parse()?;
     let server = Server::builder().serve_with_shutdown(address, service, sigterm()?);
-    serve_then_shut_down(server, &locks).await
+    serve_then_shut_down(server, &shop, &locks).await
 }

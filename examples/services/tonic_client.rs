@@ -30,6 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 Code::InvalidArgument => 400,
                 Code::Unauthenticated => 401,
                 Code::FailedPrecondition => 402,
+                Code::Aborted => 410,
                 Code::AlreadyExists => 422,
                 Code::ResourceExhausted => 429,
                 Code::Internal => 500,

@@ -275,6 +275,16 @@ groups:
           description: "A call has passed its point of no return, and has no result. Its work, such as a charge, may be done. Find out before the mark expires."
           runbook_url: https://example.com/deploy/runbook.md#lockkeyindoubt
 
+      # The card recipe in examples/services has this gauge.
+      - alert: PaymentOpenTooLong
+        expr: max by (namespace, job) (payments_oldest_open_seconds) > 600
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.job }}: a payment has been open for over ten minutes"
+          description: "The job cannot finish it. Its card may be charged."
+          runbook_url: https://example.com/deploy/runbook.md#paymentopentoolong
+
   - name: lock-jobs
     rules:
       # The first half is for processes of earlier versions, which only report a period.

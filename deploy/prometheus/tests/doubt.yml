@@ -58,3 +58,24 @@ tests:
       - alertname: LockKeyInDoubt
         eval_time: 16m
         exp_alerts: []
+
+  - name: a payment stays open
+    interval: 1m
+    input_series:
+      - series: payments_oldest_open_seconds{job="payments", instance="a"}
+        values: "0+60x20 0x5"
+    alert_rule_test:
+      - alertname: PaymentOpenTooLong
+        eval_time: 10m
+        exp_alerts: []
+      - alertname: PaymentOpenTooLong
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: payments}
+            exp_annotations:
+              summary: "payments: a payment has been open for over ten minutes"
+              description: "The job cannot finish it. Its card may be charged."
+              runbook_url: https://example.com/deploy/runbook.md#paymentopentoolong
+      - alertname: PaymentOpenTooLong
+        eval_time: 22m
+        exp_alerts: []

@@ -9,4 +9,4 @@ BEGIN
     RETURN NULL;
 END $$;
 
-CREATE TRIGGER hold AFTER INSERT ON bookings FOR EACH ROW WHEN (NEW.customer % 10 = 1) EXECUTE FUNCTION wait_while_held();
+CREATE TRIGGER hold AFTER INSERT ON payments FOR EACH ROW WHEN (NEW.customer % 10 = 1) EXECUTE FUNCTION wait_while_held();

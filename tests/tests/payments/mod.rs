@@ -3,6 +3,7 @@
 mod commands;
 mod example;
 mod finish;
+mod matrix;
 mod no_return;
 mod past_no_return;
 mod pressure;

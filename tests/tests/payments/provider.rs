@@ -1,9 +1,11 @@
-//! The card provider of `examples/services/shop.rs`. It only detects the repeats of a charge with a key.
+//! The card provider of `examples/services/provider.rs`. It only detects the repeats of a charge with a key.
+//!
+//! It also answers the single line that the services of the last release send.
 
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -23,7 +25,9 @@ struct Ledger {
     last_number: u64,
     held_process: Option<u32>,
     held: BTreeSet<String>,
-    loses_answers: bool,
+    /// What a charge gets in place of its answer.
+    instead: Option<String>,
+    hides_charges: bool,
 }
 
 impl Ledger {
@@ -34,14 +38,11 @@ impl Ledger {
         }
         self.last_number += 1;
         let mut number = self.last_number;
-        if action == "charge_with_key" {
+        if action.ends_with("key") {
             number = *self.keys.entry(id.to_owned()).or_insert(number);
         }
         if number == self.last_number {
             charges.push(number);
-        }
-        if self.loses_answers {
-            return String::new();
         }
         format!(r#"{{"charge":{number}}}"#)
     }
@@ -76,8 +77,18 @@ impl Provider {
 
     /// Charges are made, but their connections close without an answer.
     pub(super) fn lose_answers(&self, loses: bool) {
+        self.answer_with(loses.then(String::new));
+    }
+
+    /// Charges are made, but get this text.
+    pub(super) fn answer_with(&self, text: Option<String>) {
+        self.ledger.send_modify(|ledger| ledger.instead = text);
+    }
+
+    /// A lookup finds nothing.
+    pub(super) fn hide_charges(&self, hides: bool) {
         self.ledger
-            .send_modify(|ledger| ledger.loses_answers = loses);
+            .send_modify(|ledger| ledger.hides_charges = hides);
     }
 
     pub(super) fn expire_keys(&self) {
@@ -101,18 +112,66 @@ impl Provider {
     }
 }
 
+/// The action, the id, the cents and the process.
+async fn request(stream: &mut TcpStream) -> io::Result<Vec<String>> {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    stream.read_line(&mut head).await?;
+    if !head.contains("HTTP/") {
+        return Ok(head.split_whitespace().map(str::to_owned).collect());
+    }
+    while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
+    let after = |text| head.split_once(text)?.1.split_whitespace().next();
+    if let Some(id) = after("GET /charges/") {
+        return Ok(["find", id, "0", "0"].map(str::to_owned).into());
+    }
+    let mut body = vec![0; after("content-length:").unwrap_or("0").parse().unwrap()];
+    stream.read_exact(&mut body).await?;
+    let order: serde_json::Value = serde_json::from_slice(&body)?;
+    let action = after("idempotency-key:").map_or("POST", |_| "POST with key");
+    let words = [
+        action,
+        order["id"].as_str().unwrap(),
+        &order["cents"].to_string(),
+        after("shop/").unwrap(),
+    ];
+    Ok(words.map(str::to_owned).into())
+}
+
+pub(super) fn http(status: &str, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+}
+
 async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Result<()> {
-    let mut line = String::new();
-    BufReader::new(&mut stream).read_line(&mut line).await?;
-    let [action, id, cents, process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+    let [action, id, cents, process] = &request(&mut stream).await?[..] else {
         // The process was killed.
         return Ok(());
     };
     let (mut answer, process) = (String::new(), process.parse().ok());
     ledger.send_modify(|ledger| {
+        if action == "find" {
+            let charges = ledger.charges.get(id).filter(|_| !ledger.hides_charges);
+            let found = |number| http("200 OK", &format!(r#"{{"charge":{number}}}"#));
+            answer = charges
+                .and_then(|it| it.first())
+                .map_or(http("404 Not Found", ""), found);
+            return;
+        }
         answer = ledger.answer(action, id, cents.parse().unwrap());
+        if action.starts_with("POST") {
+            let status = if answer.contains("declined") {
+                "402 Declined"
+            } else {
+                "200 OK"
+            };
+            answer = http(status, &answer);
+        }
+        answer = ledger
+            .instead
+            .clone()
+            .unwrap_or(std::mem::take(&mut answer));
         if ledger.held_process == process {
-            ledger.held.insert(id.to_owned());
+            ledger.held.insert(id.clone());
         }
     });
     let may_answer = |ledger: &Ledger| ledger.held_process != process;

@@ -144,6 +144,7 @@ async fn storm() -> usize {
     let rush = Rush::start(1, &[3, 3, 2]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
     let redis = &backend.fleet.servers()[0];
+    provider.hide_charges(true);
     let [frozen, killed, healthy] = &[(); 3].map(|()| {
         let mut service = backend.service("axum");
         service.variables.push(("POOL_SIZE", "1".to_owned()));

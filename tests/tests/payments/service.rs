@@ -1,6 +1,6 @@
 //! A service of `examples/services` with its servers, and its client.
 //!
-//! A payment is named `customer:key`. The last digit of the customer is the number of its recipe.
+//! A payment is named `customer:key`. The last digit of the customer is 1 for a balance, 2 for a provider with keys, and 3 for one without.
 
 use super::provider::{Provider, id};
 use lock_tests::http::{try_answer, try_send};
@@ -21,14 +21,18 @@ pub(super) struct Backend {
     pub(super) fleet: Fleet,
     pub(super) provider: Provider,
     pub(super) postgres: Postgres,
-    db: PgPool,
+    pub(super) db: PgPool,
 }
 
 impl Backend {
     pub(super) async fn start(nodes: usize) -> Self {
+        let schema = include_str!("../../../examples/services/schema.sql");
+        Self::with_tables(nodes, &[schema, include_str!("hold.sql")].concat()).await
+    }
+
+    pub(super) async fn with_tables(nodes: usize, tables: &str) -> Self {
         let postgres = Postgres::start();
-        postgres.query(include_str!("../../../examples/services/schema.sql"));
-        postgres.query(include_str!("hold.sql"));
+        postgres.query(tables);
         Self {
             fleet: Fleet::of((0..nodes).map(|_| RedisServer::options().also_permitted("+scan"))),
             provider: Provider::start().await,
@@ -52,6 +56,7 @@ impl Backend {
             port,
             variables: vec![
                 ("PROVIDER", self.provider.address.clone()),
+                ("NO_PROXY", "127.0.0.1".to_owned()),
                 ("DATABASE_URL", database),
                 ("LOCK_NODES", self.fleet.lock_nodes()),
                 ("LOCK_NODE_TIMEOUT_MS", node_timeout_ms.to_string()),
@@ -82,7 +87,9 @@ impl Backend {
     }
 
     pub(super) async fn booking(&self, payment: &str) -> Option<String> {
-        let receipt = sqlx::query_scalar("SELECT outcome FROM bookings WHERE id = $1");
+        let receipt = sqlx::query_scalar(
+            "SELECT outcome FROM payments WHERE id = $1 AND outcome IS NOT NULL",
+        );
         let receipt = receipt.bind(id(payment)).fetch_optional(&self.db);
         receipt.await.unwrap()
     }
@@ -98,6 +105,44 @@ impl Backend {
         let charges: Vec<_> = charges.map(|n| format!(r#"{{"charge":{n}}}"#)).collect();
         let expected = Vec::from_iter((!payment.contains("1:")).then_some(receipt));
         assert_eq!(charges, expected, "{payment}");
+    }
+
+    /// Lowers the times of all payments and marks, and ends the locks of payments. After six hours, the provider has lost its keys.
+    pub(super) async fn let_minutes_pass(&self, minutes: u32) {
+        if minutes >= 360 {
+            self.provider.expire_keys();
+        }
+        let (interval, millis) = (
+            format!("interval '{minutes} minutes'"),
+            u64::from(minutes) * 60_000,
+        );
+        let marks = format!(
+            "UPDATE lock_claims_v1 SET receipt_ends_ms = receipt_ends_ms - {millis} WHERE receipt_ends_ms > 0"
+        );
+        let rows =
+            format!("UPDATE payments SET created = created - {interval}, due = due - {interval}");
+        for earlier in [marks, rows] {
+            // It can meet a deadlock, or a connection from before a crash.
+            eventually_async(4 * DEADLINE, "time passes", || {
+                sqlx::query(&earlier).execute(&self.db)
+            })
+            .await;
+        }
+        self.expire("pay*");
+    }
+
+    /// Deletes keys, so that a test does not have to wait until they expire.
+    pub(super) fn expire(&self, pattern: &str) {
+        for server in self.fleet.servers() {
+            for key in server.keys(pattern) {
+                let _: u64 = server.command(&["DEL", &key]);
+            }
+        }
+    }
+
+    /// Waits until the job has closed the payment, and returns its outcome.
+    pub(super) async fn until_closed(&self, payment: &str) -> String {
+        eventually_async(6 * DEADLINE, payment, || self.booking(payment)).await
     }
 
     /// Runs `lockctl` as the runbook does, and returns its status and its output.
@@ -139,6 +184,9 @@ impl Service {
     pub(super) async fn start(&self) -> Peer {
         let mut command = match self.framework {
             "axum" => example("early_axum_service"),
+            "released" => {
+                std::process::Command::new(crate::released::released("examples/early_axum_service"))
+            }
             other => example(&format!("{other}_service")),
         };
         command

@@ -241,6 +241,14 @@ spec:
             summary: "{{ $labels.job }}: a key of {{ $labels.name }} is in doubt"
             description: "A call has passed its point of no return, and has no result. Its work, such as a charge, may be done. Find out before the mark expires."
             runbook_url: https://example.com/deploy/runbook.md#lockkeyindoubt
+        - alert: PaymentOpenTooLong
+          expr: max by (namespace, job) (payments_oldest_open_seconds) > 600
+          labels:
+            severity: ticket
+          annotations:
+            summary: "{{ $labels.job }}: a payment has been open for over ten minutes"
+            description: "The job cannot finish it. Its card may be charged."
+            runbook_url: https://example.com/deploy/runbook.md#paymentopentoolong
     - name: lock-jobs
       rules:
         - alert: LockJobOverdue

@@ -141,7 +141,7 @@ async fn the_payment_is_booked_once() {
         async fn main() -> anyhow::Result<()> {
             let db = sqlx::PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
             lock_runtime::transaction::create_table(&db).await?;
-            println!("{}", pay(db, 7, "a1".into(), 500).await?);
+            println!("{}", pay(db, 7, uuid::Uuid::from_u128(1), 500).await?);
             Ok(())
         }"#),
     );

@@ -1,34 +1,19 @@
-//! The three recipes and the services of `docs/payments.md`, as it prints or links them.
+//! The recipes and the services of `docs/payments.md`, as it prints or links them.
 
 mod each_framework;
+mod job;
 mod tonic_client;
+mod upgrade;
 mod with_provider;
 
 use super::SECOND;
-use super::provider::id;
+use super::provider::{http, id};
 use super::service::{Backend, Service};
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Disk, RedisServer, eventually, eventually_async};
 
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
-
-/// Deletes keys, so that a test does not have to wait until they expire.
-fn expire(backend: &Backend, pattern: &str) {
-    for server in backend.fleet.servers() {
-        for key in server.keys(pattern) {
-            let _: u64 = server.command(&["DEL", &key]);
-        }
-    }
-}
-
-fn let_hours_pass(backend: &Backend, hours: u32) {
-    expire(backend, "*pay:*");
-    backend.provider.expire_keys();
-    let earlier =
-        format!("UPDATE lock_claims_v1 SET receipt_ends_ms = receipt_ends_ms - {hours} * 3600000");
-    backend.postgres.query(&earlier);
-}
 
 async fn assert_charged_but_not_booked(backend: &Backend, service: &Service, payment: &str) {
     assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
@@ -37,13 +22,11 @@ async fn assert_charged_but_not_booked(backend: &Backend, service: &Service, pay
     assert!(backend.in_doubt().await.contains(&key), "{payment}");
 }
 
-/// The first two recipes complete their payments. The third leaves its payment in doubt.
-async fn assert_retries(backend: &Backend, service: &Service, [first, second, third]: [&str; 3]) {
-    for payment in [first, second] {
+async fn assert_retries(backend: &Backend, service: &Service, payments: &[&str]) {
+    for payment in payments {
         let answer = service.retry(payment).await;
         backend.assert_paid_once(payment, answer).await;
     }
-    assert_charged_but_not_booked(backend, service, third).await;
 }
 
 #[tokio::test]
@@ -61,18 +44,11 @@ async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
     });
     assert!(answers.iter().all(Option::is_none), "{answers:?}");
     let _process = service.start().await;
-    expire(&backend, "pay:*");
-    expire(&backend, "account:*");
-    assert_retries(&backend, &service, EACH).await;
-
-    let_hours_pass(&backend, 24);
-    for payment in ["1:a", "2:a"] {
-        let answer = service.retry(payment).await;
-        backend.assert_paid_once(payment, answer).await;
-    }
-    for payment in ["3:a", "2:late", "3:late"] {
-        assert_charged_but_not_booked(&backend, &service, payment).await;
-    }
+    backend.expire("pay:*");
+    backend.expire("account:*");
+    assert_retries(&backend, &service, &EACH).await;
+    backend.let_minutes_pass(24 * 60).await;
+    assert_retries(&backend, &service, &payments).await;
 }
 
 #[tokio::test]
@@ -81,6 +57,7 @@ async fn a_restart_of_the_only_redis_during_the_charge_charges_once() {
     let [first, second] = [(); 2].map(|()| backend.service("axum"));
     let (process, _second_process) = tokio::join!(first.start(), second.start());
     backend.hold(&first, process.pid());
+    backend.provider.hide_charges(true);
     let (answer, ()) = tokio::join!(first.pay("3:a", 500), async {
         backend.until_held(1).await;
         backend.fleet.servers()[0].restart(Disk::Lose).await;
@@ -100,8 +77,11 @@ async fn a_retry_after_six_hours_charges_once_even_if_the_provider_has_dropped_i
     backend.provider.lose_answers(true);
     assert_charged_but_not_booked(&backend, &service, "2:a").await;
     backend.provider.lose_answers(false);
-    let_hours_pass(&backend, 6);
+    backend.provider.hide_charges(true);
+    backend.let_minutes_pass(6 * 60).await;
     assert_charged_but_not_booked(&backend, &service, "2:a").await;
+    backend.provider.hide_charges(false);
+    assert_retries(&backend, &service, &["2:a"]).await;
 }
 
 #[tokio::test]
@@ -129,78 +109,22 @@ async fn a_provider_that_refuses_connections_leaves_no_doubt() {
 }
 
 #[tokio::test]
-async fn the_operator_books_a_charge_by_hand_or_clears_the_mark() {
+async fn a_redirect_or_an_answer_that_is_not_final_charges_once_and_declines_nothing() {
     let backend = Backend::start(1).await;
     let service = backend.service("axum");
     let _process = service.start().await;
-    backend.provider.lose_answers(true);
-    for payment in ["2:booked", "3:booked", "3:refunded"] {
-        assert_charged_but_not_booked(&backend, &service, payment).await;
+    let closed = lock_tests::port::ReservedPort::new();
+    let redirect = format!("303 See Other\r\nlocation: http://{}/", closed.address());
+    backend.provider.hide_charges(true);
+    for (payment, status) in [("3:a", &*redirect), ("2:a", "409 Still Running")] {
+        backend.provider.answer_with(Some(http(status, "")));
+        for _ in 0..3 {
+            assert_charged_but_not_booked(&backend, &service, payment).await;
+        }
     }
-    backend.provider.lose_answers(false);
-    let_hours_pass(&backend, 24);
-    assert_eq!(
-        backend
-            .lockctl(&["list", "pay:"])
-            .1
-            .matches("in doubt")
-            .count(),
-        3
-    );
-    for payment in ["2:booked", "3:booked"] {
-        let (id, charge) = (id(payment), backend.provider.charges(payment)[0]);
-        backend.postgres.query(&format!(
-            r#"INSERT INTO bookings VALUES ('{id}', 3, 500, '{{"charge":{charge}}}')"#
-        ));
-        backend
-            .assert_paid_once(payment, service.retry(payment).await)
-            .await;
-    }
-    let key = format!("pay:{}", id("3:refunded"));
-    assert_eq!(backend.lockctl(&["clear-result", &key, "--yes"]).0, Some(0));
-    assert_eq!(service.retry("3:refunded").await.unwrap().0, 200);
-    assert_eq!(backend.in_doubt().await, [""; 0]);
-}
-
-/// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
-#[tokio::test]
-async fn the_documented_upgrade_keeps_the_payments_of_the_earlier_recipes() {
-    let backend = Backend::start(1).await;
-    let (postgres, service) = (&backend.postgres, backend.service("axum"));
-    postgres.query(lock_runtime::transaction::CREATE_TABLE);
-    postgres.query("CREATE TABLE attempts (id text PRIMARY KEY, request text NOT NULL, began timestamptz NOT NULL)");
-    postgres.query("CREATE VIEW open_attempts AS SELECT * FROM attempts WHERE id NOT IN (SELECT id FROM bookings)");
-    let payments = [
-        ("2:young", 1, 200),
-        ("2:old", 7, 500),
-        ("3:open", 1, 500),
-        ("3:booked", 30, 200),
-    ];
-    for (payment, hours, _) in payments {
-        postgres.query(&format!(
-            "INSERT INTO attempts VALUES ('{}', '', now() - interval '{hours}h')",
-            id(payment)
-        ));
-    }
-    postgres.query(&format!(
-        r#"INSERT INTO bookings VALUES ('{}', 3, 500, '{{"charge":7}}')"#,
-        id("3:booked")
-    ));
-    let (_, step) = include_str!("../../../../docs/upgrading.md")
-        .split_once("```sql\n")
-        .unwrap();
-    postgres.query(&step.split_once("```").unwrap().0.replace("shop:", ""));
-    let _process = service.start().await;
-    assert_eq!(service.status("3:booked", 900).await, Some(422));
-    for (payment, _, status) in payments {
-        assert_eq!(service.retry(payment).await.unwrap().0, status, "{payment}");
-        assert_eq!(
-            backend.provider.charges(payment).len(),
-            usize::from(payment == "2:young"),
-            "{payment}"
-        );
-    }
-    assert_eq!(backend.in_doubt().await.len(), 2);
+    backend.provider.answer_with(None);
+    backend.provider.hide_charges(false);
+    assert_retries(&backend, &service, &["2:a", "3:a"]).await;
 }
 
 #[tokio::test]
@@ -208,22 +132,45 @@ async fn a_failed_booking_or_a_lost_answer_charges_once() {
     let backend = Backend::start(1).await;
     let (service, postgres) = (backend.service("axum"), &backend.postgres);
     let _process = service.start().await;
-    postgres.query("ALTER TABLE bookings ADD CONSTRAINT broken CHECK (false) NOT VALID");
+    postgres.query("ALTER TABLE payments ADD CONSTRAINT broken CHECK (outcome IS NULL) NOT VALID");
     for payment in EACH.repeat(3) {
         assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
     }
-    postgres.query("ALTER TABLE bookings DROP CONSTRAINT broken");
+    postgres.query("ALTER TABLE payments DROP CONSTRAINT broken");
     assert_eq!(service.status("2:a", 900).await, Some(422));
-    assert_retries(&backend, &service, EACH).await;
+    assert_retries(&backend, &service, &EACH).await;
 
     backend.provider.lose_answers(true);
     for payment in ["2:b", "3:b"] {
         assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
     }
     backend.provider.lose_answers(false);
-    let answer = service.retry("2:b").await;
-    backend.assert_paid_once("2:b", answer).await;
-    assert_charged_but_not_booked(&backend, &service, "3:b").await;
+    assert_retries(&backend, &service, &["2:b", "3:b"]).await;
+    let balances = "SELECT cents FROM wallets WHERE customer < 4 ORDER BY customer";
+    assert_eq!(postgres.query(balances), "9500\n11000\n11000");
+}
+
+/// The fee is that of a job which does not hold the key of the account.
+#[tokio::test]
+async fn a_debit_and_a_fee_do_not_overdraw_a_wallet() {
+    let backend = Backend::start(1).await;
+    let (service, postgres) = (backend.service("axum"), &backend.postgres);
+    let _process = service.start().await;
+    postgres.query("INSERT INTO wallets VALUES (1, 20)");
+    let mut fee = backend.db.begin().await.unwrap();
+    let debit =
+        sqlx::query("UPDATE wallets SET cents = cents - 20 WHERE customer = 1 AND cents >= 20");
+    debit.execute(&mut *fee).await.unwrap();
+    let (status, ()) = tokio::join!(service.status("1:a", 20), async {
+        let waits = || postgres.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1";
+        eventually(DEADLINE, "the debit waits for the fee", waits).await;
+        fee.commit().await.unwrap();
+    });
+    assert_eq!(status, Some(402));
+    assert_eq!(
+        postgres.query("SELECT cents FROM wallets WHERE customer = 1"),
+        "0"
+    );
 }
 
 #[tokio::test]
@@ -232,7 +179,7 @@ async fn a_receipt_outlasts_redis_and_an_outage_of_the_database_charges_nothing(
     let service = backend.service("axum");
     let _process = service.start().await;
     let answers = join_all(EACH.map(|payment| service.retry(payment))).await;
-    let_hours_pass(&backend, 24);
+    backend.let_minutes_pass(24 * 60).await;
     for (payment, first) in EACH.into_iter().zip(answers) {
         assert_eq!(service.status(payment, 900).await, Some(422));
         assert_eq!(service.retry(payment).await, first);

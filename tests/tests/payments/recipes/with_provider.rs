@@ -29,7 +29,7 @@ async fn the_stand_in_charges_each_card_once() {
         provider.expect(&charge).await;
     }
     // Without its result and its booking, the service sends the same key again.
-    backend.postgres.query("TRUNCATE bookings, lock_claims_v1");
+    backend.postgres.query("TRUNCATE payments, lock_claims_v1");
     let repeat = service.retry("2:a").await;
     assert_eq!(repeat, Some((200, r#"{"charge":2}"#.to_owned())));
 }

@@ -4,7 +4,7 @@ pub(super) mod pay {
     include!("pay.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        pay(db, 7, "a".to_owned(), 5).await.map(drop)
+        pay(db, 7, uuid::Uuid::from_u128(1), 5).await.map(drop)
     }
 }
 

@@ -86,6 +86,22 @@ async fn refused_transfers_and_opposite_directions_keep_the_sum() {
 }
 
 #[tokio::test]
+async fn with_its_keys_in_the_wrong_order_a_second_transfer_is_a_conflict() {
+    let (postgres, db) = shop().await;
+    let send = |id| alone().scope(transfer::send(db.clone(), id, 1, 2, 5));
+    assert!(send("january").await.unwrap());
+    // Then the first result is under the key that each transfer looks at.
+    postgres.query(
+        "UPDATE lock_claims_v1 SET key = 'transfer:1:february' WHERE key = 'transfer:1:january'",
+    );
+    let second = send("february").await.unwrap_err().downcast();
+    assert!(
+        matches!(second, Ok(LockError::Conflict { .. })),
+        "{second:?}"
+    );
+}
+
+#[tokio::test]
 async fn a_hang_up_and_a_rollout_let_each_call_end() {
     let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
     let old = fleet.patient_manager().await;

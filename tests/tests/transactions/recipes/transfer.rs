@@ -2,7 +2,7 @@ use lock_runtime::distributed_lock;
 
 /// Returns `false` if the balance is too low. That is stored too, so a retry gets the same answer.
 #[distributed_lock(keys = ["transfer:{from}:{id}", "account:{from}", "account:{to}"], ttl = "8s", wait = "5s",
-    remember = "365d", request = &(to, cents), database = db, transaction = tx, redis = optional)]
+    remember = "365d", request = &(&id, to, cents), database = db, transaction = tx, redis = optional)]
 async fn transfer(db: sqlx::PgPool, id: String, from: i64, to: i64, cents: u32) -> anyhow::Result<bool> {
     let cents = i64::from(cents);
     let debit = sqlx::query("UPDATE accounts SET cents = cents - $1 WHERE id = $2 AND cents >= $1");

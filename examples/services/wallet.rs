@@ -1,0 +1,54 @@
+//! A balance in your own database. A card payment tops it up, and other payments debit it.
+
+use anyhow::Result;
+use lock_runtime::distributed_lock;
+use sqlx::PgConnection;
+
+use crate::payment::{Outcome, Payment};
+use crate::shop::Shop;
+
+#[distributed_lock(keys = ["pay:{payment.id}", "account:{payment.customer}"], ttl = "8s", wait = "5s",
+    remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
+pub(crate) async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Outcome> {
+    open_wallet(tx, payment.customer).await?;
+    let debit =
+        sqlx::query("UPDATE wallets SET cents = cents - $2 WHERE customer = $1 AND cents >= $2");
+    let debit = debit.bind(payment.customer).bind(payment.cents);
+    if debit.execute(&mut *tx).await?.rows_affected() == 0 {
+        return Ok(Outcome::Declined);
+    }
+    book_debit(tx, &payment).await
+}
+
+pub(crate) async fn top_up(tx: &mut PgConnection, payment: &Payment) -> Result<()> {
+    open_wallet(tx, payment.customer).await?;
+    let credit = sqlx::query("UPDATE wallets SET cents = cents + $2 WHERE customer = $1");
+    credit
+        .bind(payment.customer)
+        .bind(payment.cents)
+        .execute(tx)
+        .await?;
+    Ok(())
+}
+
+/// So that you can try it, each customer begins with 10,000 cents.
+async fn open_wallet(tx: &mut PgConnection, customer: i64) -> Result<()> {
+    let insert = sqlx::query("INSERT INTO wallets VALUES ($1, 10000) ON CONFLICT DO NOTHING");
+    insert.bind(customer).execute(tx).await?;
+    Ok(())
+}
+
+/// Call no other service here, because a rollback cannot undo that call.
+async fn book_debit(tx: &mut PgConnection, payment: &Payment) -> Result<Outcome> {
+    let next = sqlx::query_scalar("SELECT nextval('debit_numbers')");
+    let number: i64 = next.fetch_one(&mut *tx).await?;
+    let outcome = Outcome::Charge(number.try_into()?);
+    sqlx::query("INSERT INTO payments (id, customer, cents, outcome) VALUES ($1, $2, $3, $4)")
+        .bind(&payment.id)
+        .bind(payment.customer)
+        .bind(payment.cents)
+        .bind(serde_json::to_string(&outcome)?)
+        .execute(tx)
+        .await?;
+    Ok(outcome)
+}
