@@ -146,11 +146,11 @@ struct Row {
 /// Inserts the row if it is absent, and locks it. Each try postpones the next one by a tenth of the age, and by at most a minute.
 /// So rows that stay open do not crowd out the others, and none waits for long after an outage.
 async fn lock_row(tx: &mut PgConnection, payment: &Payment) -> Result<Row> {
-    let upsert = sqlx::query_as(
-        "INSERT INTO payments AS p (id, customer, cents, due) VALUES ($1, $2, $3, now() + $4) \
-         ON CONFLICT (id) DO UPDATE SET due = greatest(p.due, now() + least((now() - p.created) / 10, $4)) \
-         RETURNING cents, outcome, abs(extract(epoch FROM now() - created))::float8",
-    );
+    let upsert = sqlx::query_as(concat!(
+        "INSERT INTO payments AS p (id, customer, cents, due) VALUES ($1, $2, $3, now() + $4) ",
+        "ON CONFLICT (id) DO UPDATE SET due = greatest(p.due, now() + least((now() - p.created) / 10, $4)) ",
+        "RETURNING cents, outcome, abs(extract(epoch FROM now() - created))::float8",
+    ));
     let upsert = upsert
         .bind(&payment.id)
         .bind(payment.customer)

@@ -138,8 +138,10 @@ async fn cause(
 
 /// Only one case needs a person: the mark is written, the provider cannot be asked again, and the lookup finds nothing.
 async fn until_finished(backend: &Backend, payments: &[String], may_repeat: bool) {
-    let open = "SELECT id, EXISTS (SELECT FROM lock_claims_v1 WHERE key = convert_to('pay:' || id, 'UTF8') AND substr(receipt, 1, 6) = '1 mark') \
-        AND due > now() FROM payments WHERE outcome IS NULL";
+    let open = concat!(
+        "SELECT id, due > now() AND EXISTS (SELECT FROM lock_claims_v1 WHERE key = convert_to('pay:' || id, 'UTF8') ",
+        "AND substr(receipt, 1, 6) = '1 mark') FROM payments WHERE outcome IS NULL",
+    );
     let is_charged = |row: &str| {
         payments
             .iter()

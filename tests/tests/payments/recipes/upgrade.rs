@@ -8,9 +8,10 @@ use lock_tests::{DEADLINE, eventually};
 
 const PAGE: &str = include_str!("../../../../docs/upgrading.md");
 
-const EARLIER_TABLES: &str = "
-CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL);
-CREATE TABLE wallets (customer bigint PRIMARY KEY, cents bigint NOT NULL);";
+const EARLIER_TABLES: &str = concat!(
+    "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL);",
+    "CREATE TABLE wallets (customer bigint PRIMARY KEY, cents bigint NOT NULL);",
+);
 
 /// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
 #[tokio::test]
