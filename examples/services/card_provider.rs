@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 /// Like a real provider, it does not keep its keys forever.
 const MOST_CHARGES: usize = 100_000;
 
-/// The reference and the number of each charge. The oldest one is first.
-type Charges = Arc<Mutex<VecDeque<(String, u64)>>>;
+/// The reference, the number and the cents of each charge. The oldest one is first.
+type Charges = Arc<Mutex<VecDeque<(String, u64, u64)>>>;
 
 #[derive(serde::Deserialize)]
 struct Order {
@@ -23,9 +23,9 @@ struct Order {
     cents: u64,
 }
 
-fn known(charges: &VecDeque<(String, u64)>, id: &str) -> Option<Json<Value>> {
-    let (_, number) = charges.iter().find(|(known, _)| known == id)?;
-    Some(Json(json!({"charge": number})))
+fn known(charges: &VecDeque<(String, u64, u64)>, id: &str) -> Option<Json<Value>> {
+    let (_, number, cents) = charges.iter().find(|(known, ..)| known == id)?;
+    Some(Json(json!({"charge": number, "cents": cents})))
 }
 
 async fn charge(
@@ -37,13 +37,13 @@ async fn charge(
     if let Some(first) = known(&charges, &id).filter(|_| headers.contains_key("idempotency-key")) {
         return first;
     }
-    let number = charges.back().map_or(1, |(_, last)| last + 1);
+    let number = charges.back().map_or(1, |(_, last, _)| last + 1);
     println!("charge {number}: {cents} cents for {id}");
     if charges.len() == MOST_CHARGES {
         charges.pop_front();
     }
-    charges.push_back((id, number));
-    Json(json!({"charge": number}))
+    charges.push_back((id, number, cents));
+    Json(json!({"charge": number, "cents": cents}))
 }
 
 async fn find(

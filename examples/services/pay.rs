@@ -8,9 +8,11 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use lock_runtime::{LockError, distributed_lock};
 use sqlx::PgConnection;
+use tokio::time::{Instant, timeout_at};
 
 use crate::payment::{OtherOrder, Outcome, Payment};
-use crate::shop::{PLACES_OF_JOB, Shop};
+use crate::provider::nothing_was_sent;
+use crate::shop::Shop;
 use crate::wallet;
 
 /// After this time, the job takes over. It finishes a charge that has begun, and otherwise gives the payment up.
@@ -60,10 +62,10 @@ async fn charge(shop: Shop, payment: Payment, is_late: bool) -> Result<Outcome> 
         passed => passed?,
     }
     let answer = shop.provider.send_charge(&payment).await;
-    if answer.as_ref().is_err_and(reqwest::Error::is_connect) {
+    if answer.as_ref().is_err_and(nothing_was_sent) {
         lease.nothing_happened().await?;
     }
-    Ok(answer?)
+    answer
 }
 
 /// It has the key of `charge`, but another `request`. So whichever of the two comes second gets `Conflict`.
@@ -106,18 +108,15 @@ async fn book(shop: &Shop, payment: &Payment, outcome: Outcome) -> Result<Outcom
     Ok(outcome)
 }
 
-/// It spawns the payments, so that a slow one delays no other.
+/// It spawns the payments, so that a slow one delays no other. After four seconds, it leaves the rest to its next run.
 #[distributed_lock(key = "job:payments", ttl = "8s", max_hold = "20s", every = "5s")]
 pub(crate) async fn finish_open_payments(shop: &Shop) -> Result<()> {
-    let due = sqlx::query_as(
-        "SELECT id, customer, cents FROM payments WHERE outcome IS NULL AND due < now() ORDER BY due LIMIT $1",
-    );
-    for (id, customer, cents) in due
-        .bind(i64::from(PLACES_OF_JOB))
-        .fetch_all(&shop.db)
-        .await?
-    {
-        let Ok(place) = Arc::clone(&shop.places_of_job).try_acquire_owned() else {
+    let due = "SELECT id, customer, cents FROM payments WHERE outcome IS NULL AND due < now() ORDER BY due LIMIT 10000";
+    let due = sqlx::query_as(due).fetch_all(&shop.db).await?;
+    let end = Instant::now() + Duration::from_secs(4);
+    for (id, customer, cents) in due {
+        let place = timeout_at(end, Arc::clone(&shop.places_of_job).acquire_owned()).await;
+        let (Ok(Ok(place)), true) = (place, Instant::now() < end) else {
             break;
         };
         let (shop, payment) = (

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use reqwest::{Client, Response, Result, StatusCode, redirect, retry};
+use anyhow::{Result, ensure};
+use reqwest::{Client, Response, StatusCode, redirect, retry};
 
-use crate::payment::{Outcome, Payment};
+use crate::payment::{OtherOrder, Outcome, Payment};
 
 #[derive(Clone)]
 pub(crate) struct Provider {
@@ -45,7 +46,7 @@ impl Provider {
         if !self.may_repeat_for(payment).is_zero() {
             request = request.header("idempotency-key", &payment.id);
         }
-        outcome(request.send().await?).await
+        outcome(request.send().await?, payment).await
     }
 
     /// Looks that reference up. `None`: the provider knows no such charge.
@@ -53,21 +54,28 @@ impl Provider {
         let request = self.client.get(format!("{}/{}", self.charges, payment.id));
         match request.send().await? {
             answer if answer.status() == StatusCode::NOT_FOUND => Ok(None),
-            answer => outcome(answer).await.map(Some),
+            answer => outcome(answer, payment).await.map(Some),
         }
     }
 }
 
+pub(crate) fn nothing_was_sent(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(reqwest::Error::is_connect)
+}
+
 /// Only a final answer is `Ok`. Any other one is an `Err`, such as 409 for "a request with this key is still running".
-async fn outcome(answer: Response) -> Result<Outcome> {
+async fn outcome(answer: Response, payment: &Payment) -> Result<Outcome> {
     #[derive(serde::Deserialize)]
     struct Charged {
         charge: u64,
+        cents: i64,
     }
 
     if answer.status() == StatusCode::PAYMENT_REQUIRED {
         return Ok(Outcome::Declined);
     }
     let charged: Charged = answer.error_for_status()?.json().await?;
+    // The charge may be from an earlier recipe, whose mark has not refused another amount.
+    ensure!(charged.cents == payment.cents, OtherOrder);
     Ok(Outcome::Charge(charged.charge))
 }

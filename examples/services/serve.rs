@@ -32,15 +32,20 @@ pub(crate) async fn start(locks: &LockManager) -> Result<Shop> {
 
 /// Refuses a payment if too many are running. The others run in a task, so a hang-up does not leave them to the job.
 pub(crate) async fn accept(shop: Shop, payment: Payment) -> Result<Outcome> {
-    let place = Arc::clone(&shop.places)
-        .try_acquire_owned()
-        .or(Err(TooMany))?;
+    // So that you can try both recipes, the last digit of the customer chooses one.
+    let is_debit = payment.customer % 10 == 1;
+    let places = if is_debit {
+        &shop.places_of_debits
+    } else {
+        &shop.places_of_cards
+    };
+    let place = Arc::clone(places).try_acquire_owned().or(Err(TooMany))?;
     let paying = tokio::spawn(async move {
         let id = payment.id.clone();
-        // So that you can try both recipes, the last digit of the customer chooses one.
-        let paid = match payment.customer % 10 {
-            1 => pay_from_balance(shop, payment).await,
-            _ => pay(shop, payment).await,
+        let paid = if is_debit {
+            pay_from_balance(shop, payment).await
+        } else {
+            pay(shop, payment).await
         };
         drop(place);
         paid.inspect_err(|error| tracing::error!(payment.id = id, "payment failed: {error:#}"))

@@ -15,17 +15,19 @@ use tokio::sync::Semaphore;
 use crate::provider::Provider;
 
 /// A card payment waits for the pool five times. Without a limit, an overload would let most payments fail after their charge.
+/// A payment keeps its place while it waits for the provider, so raise this if yours is slow.
 const PAYMENTS_FOR_EACH_CONNECTION: u32 = 10;
 
 /// How many payments the job of one replica finishes at a time.
-pub(crate) const PLACES_OF_JOB: u16 = 100;
+const PLACES_OF_JOB: usize = 100;
 
 #[derive(Clone)]
 pub(crate) struct Shop {
     pub(crate) db: PgPool,
     pub(crate) provider: Provider,
-    /// One for each payment of a client.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) places_of_cards: Arc<Semaphore>,
+    /// These are apart, so a slow provider stops no debit.
+    pub(crate) places_of_debits: Arc<Semaphore>,
     pub(crate) places_of_job: Arc<Semaphore>,
 }
 
@@ -48,15 +50,19 @@ impl Shop {
         create_table(&db).await?;
         Ok(Self {
             provider: Provider::new(&setting("PROVIDER")?)?,
-            places: Arc::new(Semaphore::new(places(&db).try_into()?)),
-            places_of_job: Arc::new(Semaphore::new(PLACES_OF_JOB.into())),
+            places_of_cards: Arc::new(Semaphore::new(places(&db).try_into()?)),
+            places_of_debits: Arc::new(Semaphore::new(places(&db).try_into()?)),
+            places_of_job: Arc::new(Semaphore::new(PLACES_OF_JOB)),
             db,
         })
     }
 
     /// Waits for the payments of clients that have hung up.
     pub(crate) async fn until_idle(&self) -> Result<()> {
-        Ok(self.places.acquire_many(places(&self.db)).await.map(drop)?)
+        for kind in [&self.places_of_cards, &self.places_of_debits] {
+            drop(kind.acquire_many(places(&self.db)).await?);
+        }
+        Ok(())
     }
 }
 

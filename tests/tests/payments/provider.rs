@@ -22,6 +22,8 @@ struct Ledger {
     /// The charges of each id that the provider has seen.
     charges: BTreeMap<String, Vec<u64>>,
     keys: BTreeMap<String, u64>,
+    /// Of the first charge of each id.
+    cents: BTreeMap<String, u32>,
     last_number: u64,
     held_process: Option<u32>,
     held: BTreeSet<String>,
@@ -36,6 +38,7 @@ impl Ledger {
         if cents > LIMIT {
             return r#""declined""#.to_owned();
         }
+        self.cents.entry(id.to_owned()).or_insert(cents);
         self.last_number += 1;
         let mut number = self.last_number;
         if action.ends_with("key") {
@@ -151,7 +154,12 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
     ledger.send_modify(|ledger| {
         if action == "find" {
             let charges = ledger.charges.get(id).filter(|_| !ledger.hides_charges);
-            let found = |number| http("200 OK", &format!(r#"{{"charge":{number}}}"#));
+            let found = |number| {
+                http(
+                    "200 OK",
+                    &format!(r#"{{"charge":{number},"cents":{}}}"#, ledger.cents[id]),
+                )
+            };
             answer = charges
                 .and_then(|it| it.first())
                 .map_or(http("404 Not Found", ""), found);
@@ -164,7 +172,11 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
             } else {
                 "200 OK"
             };
-            answer = http(status, &answer);
+            let cents = ledger.cents.get(id).unwrap_or(&0);
+            answer = http(
+                status,
+                &answer.replace('}', &format!(r#","cents":{cents}}}"#)),
+            );
         }
         answer = ledger
             .instead

@@ -114,11 +114,12 @@ async fn the_gauge_shows_an_open_payment_until_a_person_follows_the_runbook() {
     backend
         .assert_paid_once("3:booked", service.retry("3:booked").await)
         .await;
+    let close = sql_after(runbook, "If there is no charge").replace("ID", &id("3:refunded"));
+    backend.postgres.query(&close);
+    assert_eq!(service.retry("3:refunded").await.unwrap().0, 410);
     let key = format!("pay:{}", id("3:refunded"));
     let clear = || backend.lockctl(&["clear-result", &key, "--yes"]).0 == Some(0);
     eventually(DEADLINE, "the job is not trying it", clear).await;
-    backend.let_minutes_pass(1).await;
-    assert_eq!(backend.until_closed("3:refunded").await, r#""givenup""#);
     assert_eq!(
         backend
             .postgres
@@ -134,12 +135,14 @@ async fn payments_beyond_the_limit_get_503_and_leave_nothing() {
     let mut service = backend.service("axum");
     service.variables.push(("POOL_SIZE", "1".to_owned()));
     let process = service.start().await;
-    backend.hold(&service, process.pid());
+    backend.provider.hold(Some(process.pid()));
+    backend.postgres.query("INSERT INTO wallets VALUES (1, 0)");
     let payments: Vec<_> = (0..10).map(|key| format!("3:{key}")).collect();
     let held = futures_util::future::join_all(payments.iter().map(|it| service.status(it, 500)));
     let (statuses, ()) = tokio::join!(held, async {
         backend.until_held(10).await;
         assert_eq!(service.status("13:a", 500).await, Some(503));
+        assert_eq!(service.status("1:a", 500).await, Some(402));
         backend.release();
     });
     assert_eq!(statuses, [Some(200); 10]);
@@ -149,4 +152,27 @@ async fn payments_beyond_the_limit_get_503_and_leave_nothing() {
             .query("SELECT count(*) FROM payments WHERE customer = 13"),
         "0"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn it_closes_five_thousand_payments_within_three_minutes() {
+        let backend = Backend::start(1).await;
+        let _process = backend.service("axum").start().await;
+        backend
+            .postgres
+            .query("INSERT INTO payments SELECT n, 3, 500 FROM generate_series(1, 5000) n");
+        backend.let_minutes_pass(600).await;
+        let open = "SELECT count(*) FROM payments WHERE outcome IS NULL";
+        let is_closed = || async {
+            sqlx::query_scalar::<_, i64>(open)
+                .fetch_one(&backend.db)
+                .await
+                .unwrap()
+                == 0
+        };
+        lock_tests::eventually_async(12 * DEADLINE, "all are closed", is_closed).await;
+    }
 }

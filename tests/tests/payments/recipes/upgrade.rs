@@ -8,10 +8,7 @@ use lock_tests::{DEADLINE, eventually};
 
 const PAGE: &str = include_str!("../../../../docs/upgrading.md");
 
-const EARLIER_TABLES: &str = concat!(
-    "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL);",
-    "CREATE TABLE wallets (customer bigint PRIMARY KEY, cents bigint NOT NULL);",
-);
+const EARLIER_TABLES: &str = "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL)";
 
 /// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
 #[tokio::test]
@@ -50,6 +47,22 @@ async fn the_marks_of_the_documented_upgrade_are_never_given_up() {
             assert_eq!(charges, usize::from(payment == "2:young"), "{payment}");
         }
         assert_eq!(backend.in_doubt().await.len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn a_charge_from_before_the_upgrade_is_not_booked_with_another_amount() {
+    let backend = Backend::start(1).await;
+    let (postgres, service) = (&backend.postgres, backend.service("axum"));
+    let _process = service.start().await;
+    for payment in ["2:a", "3:a"] {
+        backend.provider.lose_answers(true);
+        assert_charged_but_not_booked(&backend, &service, payment).await;
+        backend.provider.lose_answers(false);
+        postgres.query("DELETE FROM payments WHERE outcome IS NULL");
+        postgres.query("UPDATE lock_claims_v1 SET receipt = '1 mark - 31536000000 -' WHERE substr(receipt, 1, 6) = '1 mark'");
+        assert_eq!(service.status(payment, 900).await, Some(422));
+        assert_eq!(backend.booking(payment).await, None);
     }
 }
 
