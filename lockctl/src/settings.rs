@@ -56,7 +56,10 @@ impl Settings {
             }
             url => url.unwrap_or_default(),
         };
-        let url = url.trim_matches(|it: char| it.is_whitespace() || "\"'\u{feff}".contains(it));
+        // A word processor leaves other quotes and spaces than those of ASCII.
+        let is_mark = |it: char| !it.is_ascii() && !it.is_alphanumeric();
+        let url =
+            url.trim_matches(|it: char| it.is_whitespace() || "\"'`".contains(it) || is_mark(it));
         Ok((!url.is_empty()).then(|| url.to_owned()))
     }
 

@@ -18,9 +18,6 @@ use crate::quorum::Quorum;
 /// For a connection, for a locked row, and for a statement.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A list may have to read the whole table.
-const LONGEST_LIST: Duration = Duration::from_secs(600);
-
 /// The operations of an operator that also cover the receipts and marks in the table `lock_claims_v1`. They still answer for the table while
 /// Redis is down. Created by [`LockManager::with_database`](crate::LockManager::with_database).
 ///
@@ -78,7 +75,7 @@ impl<D: Database> WithDatabase<D> {
     /// Both `start` and the prefix are empty, or the database has failed.
     pub async fn list(&self, start: &str, limit: usize) -> Result<Listing, LockError> {
         pattern(&self.quorum, start)?;
-        let (limits, least) = (self.limits(LONGEST_LIST), limit.saturating_add(1));
+        let (limits, least) = (self.limits(PATIENCE), limit.saturating_add(1));
         let receipts = locked_row::list(&self.database, limits, start, least).await?;
         let mut listing = list(&self.quorum, start, limit, Some(receipts)).await?;
         // A result in the table ends the doubt of a mark in Redis.

@@ -72,6 +72,12 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
     let unknown = |key, reason| LockError::CommitUnknown { key, reason };
     let rolled_back = |key, reason| LockError::RolledBack { key, reason };
     let (kind, fix): (fn(_, Arc<str>) -> _, _) = match (Cause::of(error), step) {
+        (_, Step::Begin) if error.code.as_deref() == Some(NO_TLS) => (down, FIX_TLS),
+        // `PgBouncer` gives all its refusals this code.
+        (_, Step::Begin) if error.code.as_deref() == Some("08P01") => (down, FIX_POOLER_LOGIN),
+        (Cause::NoPermission, _) if error.message.contains("set_config") => {
+            (refused, FIX_SET_CONFIG)
+        }
         (Cause::Down | Cause::Aborted, Step::Begin) => (down, FIX_DOWN),
         (Cause::ReadOnly, Step::Begin) => (down, FIX_READ_ONLY),
         (Cause::Down, Step::Commit) => (unknown, FIX_UNKNOWN),
@@ -79,7 +85,7 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
             (rolled_back, "call the function again")
         }
         (Cause::NoTable | Cause::NoPermission, Step::End) => (refused, FIX_SETTINGS),
-        (Cause::NoLogin, _) => (refused, "check the URL of the pool"),
+        (Cause::NoLogin, _) => (refused, "check the URL of the pool, and its login"),
         (Cause::NoTable, Step::Begin) => (refused, FIX_TABLE),
         (Cause::NoPermission, _) => (refused, FIX_GRANT),
         (Cause::OtherStatements, _) => (refused, FIX_POOLER),
@@ -91,14 +97,22 @@ pub(super) fn explain(key: LockKey, step: Step, error: &DatabaseError) -> LockEr
     kind(key, format!("{error}; {fix}").into())
 }
 
-const FIX_DOWN: &str = "check that the database runs, and that its pool has a free connection";
+/// The code that our drivers give a failure of TLS. It is in the class of failed connections.
+pub(super) const NO_TLS: &str = "08TLS";
+
+const FIX_DOWN: &str = "check that the database runs, that the login is right, and that the pool has a free connection";
+const FIX_TLS: &str = "check `sslmode`, `sslrootcert` and the host name in the URL, and the certificate of the server";
+const FIX_POOLER_LOGIN: &str =
+    "check the login and the name of the database in the URL, and read the log of the pooler";
+const FIX_SET_CONFIG: &str =
+    "run `GRANT EXECUTE ON FUNCTION set_config(text, text, boolean)` for this user";
 const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";
 const FIX_UNKNOWN: &str = "look in the database before you repeat the work";
 pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`, its role or a setting of a row-level policy, restore that before it returns";
 const FIX_TABLE: &str = "call `transaction::create_table` at startup, or copy `migrations/lock_claims_v1.sql` of `lock-runtime` into your migrations";
 const FIX_GRANT: &str =
     "run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user";
-const FIX_POOLER: &str = "behind a pooler without prepared statements, such as PgBouncer, write `database = unprepared(&pool)`";
+const FIX_POOLER: &str = "a pooler must support prepared statements, so set `max_prepared_statements` in PgBouncer 1.21 or later, or connect past it";
 const IGNORED_FAILURE: &str =
     "the function has ignored a failed statement; return its error, or run it in a savepoint";
 

@@ -129,22 +129,23 @@ pub(crate) async fn list(
         Some((from_hex(key)?, Stored::of(&from_hex(answer)?)?))
     };
     let pattern = LockKey::from(format!("{start}*"));
-    let mut first = [&limits.quorum.prefix, start].concat().into_bytes();
-    // No text has this byte.
-    let end = [&first[..], &[0xff]].concat();
-    let mut found = BTreeMap::new();
-    while found.len() < least {
-        let parameters = [&first[..], &end];
+    let start = [&limits.quorum.prefix, start].concat().into_bytes();
+    let (mut first, mut found) = (start.clone(), BTreeMap::new());
+    while found.len() < least && first.starts_with(&start) {
+        let parameters = [&first[..]];
         let query = Query::reading(|receipts| receipts.list, &parameters);
         let page = open(database, limits, &pattern, &query).await?.1;
         let page = String::from_utf8_lossy(&page);
-        let page: BTreeMap<_, _> = page.split(',').filter_map(entry).collect();
-        let Some((final_key, _)) = page.last_key_value() else {
+        let mut page = page.split(',');
+        let Some(final_key) = page.next().and_then(from_hex).filter(|key| !key.is_empty()) else {
             break;
         };
-        first = [final_key, &[0][..]].concat();
+        first = [&final_key, &[0][..]].concat();
         let named = |(key, stored)| Some((String::from_utf8(key).ok()?, stored));
-        found.extend(page.into_iter().filter_map(named));
+        let page = page
+            .filter_map(entry)
+            .filter(|(key, _)| key.starts_with(&start));
+        found.extend(page.filter_map(named));
     }
     Ok(found)
 }
@@ -170,6 +171,10 @@ impl<'a> Query<'a> {
 
 impl Opening for Query<'_> {
     type Found = Vec<u8>;
+
+    fn locks_rows(&self) -> bool {
+        self.begins.is_some()
+    }
 
     async fn once(
         &self,

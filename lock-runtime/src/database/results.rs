@@ -297,6 +297,10 @@ impl<D: Database + Send + 'static> MarkTable for ResultRow<D> {
                     let reason = reason.into();
                     LockError::DatabaseDown { key, reason }
                 }
+                LockError::DatabaseDown { key, reason } => {
+                    let reason = format!("{reason}. If the function keeps a connection of that pool, its point of no return needs a second connection").into();
+                    LockError::DatabaseDown { key, reason }
+                }
                 other => other,
             })
         })

@@ -169,8 +169,10 @@ pub(super) struct Receipts {
     pub(super) write: &'static str,
     /// Takes a key. Returns its answer, if it has a receipt that counts.
     pub(super) read: &'static str,
-    /// Takes the first key, and the end of the keys. Returns up to 1,000 marks and runs, with commas between them. Each has its key and
-    /// its answer in hexadecimal digits, with a space between them.
+    /// Takes the first key, and reads up to 2,000 rows from there. Returns the last key, and then the marks and runs, with commas between
+    /// them. Each has its key, a space and its answer. Keys and answers are in hexadecimal digits.
+    ///
+    /// It has no last key, because without statistics, PostgreSQL would then sort the whole range for each page.
     pub(super) list: &'static str,
 }
 
@@ -205,11 +207,11 @@ const POSTGRES_RECEIPTS: Receipts = Receipts {
         " FROM lock_claims_v1 WHERE key = $1 AND receipt IS NOT NULL",
     ),
     list: concat!(
-        "SELECT convert_to(coalesce(string_agg(entry, ','), ''), 'UTF8') FROM (SELECT encode(key, 'hex') || ' ' || encode(",
+        "WITH page AS (SELECT key, CASE WHEN substr(receipt, 1, 6) IN ('1 mark', '1 run ') THEN ",
         postgres_answer!(),
-        ", 'hex') AS entry FROM lock_claims_v1 WHERE key >= $1 AND key < $2 AND receipt_ends_ms > ",
-        postgres_now!(),
-        " AND substr(receipt, 1, 6) IN ('1 mark', '1 run ') ORDER BY key LIMIT 1000) AS page",
+        " END AS answer FROM lock_claims_v1 WHERE key >= $1 ORDER BY key LIMIT 2000) ",
+        "SELECT convert_to(concat_ws(',', (SELECT encode(key, 'hex') FROM page ORDER BY key DESC LIMIT 1), ",
+        "string_agg(encode(key, 'hex') || ' ' || encode(answer, 'hex'), ',')), 'UTF8') FROM page",
     ),
 };
 
@@ -240,16 +242,20 @@ const SQLITE_RECEIPTS: Receipts = Receipts {
         " AS BLOB) FROM lock_claims_v1 WHERE key = $1 AND receipt IS NOT NULL",
     ),
     list: concat!(
-        "SELECT CAST(coalesce(group_concat(entry, ','), '') AS BLOB) FROM (SELECT hex(key) || ' ' || hex(",
+        "SELECT CAST(hex(max(key)) || ',' || coalesce(group_concat(entry, ','), '') AS BLOB) FROM (SELECT key, ",
+        "CASE WHEN CAST(substr(receipt, 1, 6) AS TEXT) IN ('1 mark', '1 run ') THEN hex(key) || ' ' || hex(",
         sqlite_answer!(),
-        ") AS entry FROM lock_claims_v1 WHERE key >= $1 AND key < $2 AND receipt_ends_ms > ",
-        sqlite_now!(),
-        " AND CAST(substr(receipt, 1, 6) AS TEXT) IN ('1 mark', '1 run ') ORDER BY key LIMIT 1000)",
+        ") END AS entry FROM lock_claims_v1 WHERE key >= $1 ORDER BY key LIMIT 2000)",
     ),
 };
 
-/// These take the lock of the table that each write takes, and wait for a locked index.
-pub(super) const SHARE_TABLE: [&str; 2] = [
+/// These take the lock of the table that each write takes, and wait for a locked index. The first one lets a wait for a lock end
+/// before a short `statement_timeout` does, whose error would not show the cause.
+pub(super) const SHARE_TABLE: [&str; 3] = [
+    concat!(
+        "SELECT convert_to(set_config('lock_timeout', ceil(extract(epoch FROM most) * 500)::text, true), 'UTF8') ",
+        "FROM CAST(current_setting('statement_timeout') AS interval) AS most WHERE most BETWEEN '1ms' AND '500ms'"
+    ),
     "LOCK TABLE lock_claims_v1 IN ROW EXCLUSIVE MODE",
     "SELECT '-'::bytea FROM pg_index WHERE indrelid = 'lock_claims_v1'::regclass AND pg_relation_size(indexrelid) < 0",
 ];

@@ -28,6 +28,11 @@ const MANY_WAITS: usize = 64;
 pub(super) trait Opening: Sync {
     type Found: Send;
 
+    /// Whether its statements wait for locked rows.
+    fn locks_rows(&self) -> bool {
+        true
+    }
+
     fn once(
         &self,
         session: &mut impl Session,
@@ -97,7 +102,13 @@ pub(super) async fn open<D: Database, O: Opening>(
                 no_answer(limit)
             }
         };
-        let cause = Cause::of(&error);
+        // A `statement_timeout` may have ended a wait for a lock.
+        let is_cancelled = error.code.as_deref() == Some("57014") && opening.locks_rows();
+        let cause = if is_cancelled {
+            Cause::Aborted
+        } else {
+            Cause::of(&error)
+        };
         let may_repeat = match cause {
             Cause::Contention | Cause::Locked | Cause::Aborted => {
                 // A driver may close a connection that is dropped in a transaction.
@@ -137,7 +148,7 @@ pub(super) async fn open<D: Database, O: Opening>(
                 votes: Vec::new(),
             });
         }
-        let may_be_busy = cause == Cause::Locked && limits.busy_after.is_some();
+        let may_be_busy = (cause == Cause::Locked || is_cancelled) && limits.busy_after.is_some();
         // Even a call whose time is over finds out whether it is busy.
         if !may_repeat || left.is_zero() && !(may_be_busy && table == Table::Unknown) {
             return Err(failed(error));

@@ -1,5 +1,7 @@
 //! The commands for operators.
 
+#[cfg(feature = "database")]
+mod database_url;
 mod json;
 mod tools;
 
@@ -260,27 +262,27 @@ async fn apply(
     } else {
         ", unless a database has its receipt"
     };
+    let restart = if matches!(change, Change::Rerun) && is_in_memory(lock) {
+        "\nA replica without Redis keeps its last run in memory, so restart all replicas first."
+    } else {
+        ""
+    };
     output.add(&format!(
-        "{key}: runs again at the next call{unless}{limit}\n"
+        "{key}: runs again at the next call{unless}{limit}{restart}\n"
     ));
     Ok(())
 }
 
 async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Result<(), Exit> {
     let key = lock.key.as_str().escape_debug();
-    // The name of a server has its port or its path.
-    if lock
-        .nodes
-        .iter()
-        .all(|node| node.node.starts_with("memory") && !node.node.contains([':', '/']))
-    {
+    if is_in_memory(lock) {
         return Err(Exit::new(
             USAGE,
             "no replica can see a request in memory(); set LOCK_NODES to the servers of your services",
         ));
     }
     let refuse = |last_run: &LastRun| {
-        let fix = "to repeat it, use `rerun` without --now first";
+        let fix = "to repeat it, use `rerun` without --now first. If its schedule has changed, start a replica with the new one first";
         nothing_done(&format!(
             "{key} {last_run}, which is its last due time; {fix}"
         ))
@@ -300,8 +302,18 @@ async fn run_now(tools: &Tools, lock: &Inspection, output: &mut Output) -> Resul
             "Redis knows no earlier run of {key}, so check the key and the prefix"
         ));
     }
-    output.add(&format!("{key}: a replica with `repeat` runs it within a minute, unless its last due time has succeeded\n"));
+    output.add(&format!(
+        "{key}: a run is requested.\n\
+         If a replica calls a job with this key and `cron` from `repeat`, it takes the request within a minute. An inner job takes none.\n\
+         That replica logs \"an operator has asked for a run\". `lockctl inspect` then shows it as the holder, and no request after a success.\n"
+    ));
     Ok(())
+}
+
+/// The name of a server has its port or its path.
+fn is_in_memory(lock: &Inspection) -> bool {
+    let mut names = lock.nodes.iter().map(|node| &node.node);
+    names.all(|name| name.starts_with("memory") && !name.contains([':', '/']))
 }
 
 fn nothing_done(reason: &str) -> Exit {

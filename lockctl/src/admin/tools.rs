@@ -6,7 +6,10 @@ use crate::exit::{Exit, USAGE};
 use crate::settings::Settings;
 
 #[cfg(feature = "database")]
-type Pool = sqlx::AnyPool;
+enum Pool {
+    Postgres(sqlx::PgPool),
+    Sqlite(sqlx::SqlitePool),
+}
 
 #[cfg(not(feature = "database"))]
 type Pool = std::convert::Infallible;
@@ -21,7 +24,12 @@ macro_rules! either {
     ($tools:expr, |$both:ident| $with:expr, $without:expr) => {
         match &$tools.pool {
             #[cfg(feature = "database")]
-            Some(pool) => {
+            Some(Pool::Sqlite(pool)) => {
+                let $both = $tools.locks.with_database(pool);
+                $with
+            }
+            #[cfg(feature = "database")]
+            Some(Pool::Postgres(pool)) => {
                 // The URL may be that of a pooler without prepared statements.
                 let $both = $tools
                     .locks
@@ -92,38 +100,25 @@ impl Tools {
 /// No message has a part of the URL, because a wrong URL can have its password anywhere.
 #[cfg(feature = "database")]
 fn pool(url: &str) -> Result<Pool, Exit> {
-    use sqlx::postgres::PgConnectOptions;
-    use sqlx::sqlite::SqliteConnectOptions;
+    use super::database_url::{FORM, options};
 
-    // The server repeats both names in its errors. With a wrong separator, they would contain the password.
-    let has_plain_names = |options: &PgConnectOptions| {
-        let names = [
-            options.get_username(),
-            options.get_database().unwrap_or_default(),
-        ];
-        !names.iter().any(|name| name.contains([':', '&', '=', ' ']))
+    fn lazy<DB: sqlx::Database>(
+        options: <DB::Connection as sqlx::Connection>::Options,
+    ) -> sqlx::Pool<DB> {
+        let pool = sqlx::pool::PoolOptions::new().max_connections(1);
+        pool.acquire_timeout(std::time::Duration::from_secs(5))
+            .connect_lazy_with(options)
+    }
+
+    let pool = match url.split_once(':') {
+        Some(("postgres" | "postgresql", rest)) => options(rest).map(lazy).map(Pool::Postgres),
+        Some(("sqlite", _)) => url.parse().map(lazy).map(Pool::Sqlite).or(Err(FORM.into())),
+        _ => Err(FORM.into()),
     };
-    let is_valid = match url.split_once(':') {
-        Some(("postgres" | "postgresql", rest)) => {
-            // An unescaped `/`, `?` or `#` ends the login early. The rest of the password would appear in errors, as a host or a database.
-            let path = rest
-                .strip_prefix("//")
-                .map(|rest| rest.trim_start_matches(|it| !"/?#".contains(it)));
-            path.is_some_and(|path| !path.contains('@'))
-                && url.parse().is_ok_and(|options| has_plain_names(&options))
-        }
-        Some(("sqlite", _)) => url.parse::<SqliteConnectOptions>().is_ok(),
-        _ => false,
-    };
-    sqlx::any::install_default_drivers();
-    let options = sqlx::any::AnyPoolOptions::new().max_connections(1);
-    let options = options.acquire_timeout(std::time::Duration::from_secs(5));
-    let pool = is_valid.then(|| options.connect_lazy(url).ok()).flatten();
-    let form = "write postgres://user:password@host/name or sqlite:path, with percent escapes for special characters";
-    pool.ok_or_else(|| {
+    pool.map_err(|fix| {
         Exit::new(
             USAGE,
-            format!("the URL in LOCK_DATABASE or --database is invalid: {form}"),
+            format!("the URL in LOCK_DATABASE or --database is invalid: {fix}"),
         )
     })
 }

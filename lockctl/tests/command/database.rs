@@ -1,18 +1,18 @@
 //! `--database` and `LOCK_DATABASE`.
 
 use lock_runtime::transaction::CREATE_TABLE;
-use lock_tests::{Authority, Fleet, Postgres, RedisServer};
+use lock_tests::{Fleet, Postgres, RedisServer};
 
 use crate::site::Site;
 
 /// `check` finds no problem with its server.
-fn site() -> Site {
+pub(crate) fn site() -> Site {
     let options = RedisServer::options().everything_permitted();
     let fleet = Fleet::of([options.append_only("everysec")]);
     Site { fleet }
 }
 
-fn with_receipts() -> Postgres {
+pub(crate) fn with_receipts() -> Postgres {
     let postgres = Postgres::start();
     postgres.query(CREATE_TABLE);
     let ends = "CAST(extract(epoch FROM now()) * 1000 + 3600000 AS bigint) ends";
@@ -122,26 +122,44 @@ async fn it_opens_a_file_of_sqlite_and_creates_none() {
 }
 
 #[test]
-fn it_verifies_the_certificate_of_postgresql() {
-    let (site, mut postgres, authority) = (site(), with_receipts(), Authority::new("ours"));
-    let (port, folder) = (
-        postgres.restart_with_tls(&authority.certificate()),
-        tempfile::tempdir().unwrap(),
+fn it_lists_a_large_table_in_short_statements() {
+    let (site, postgres) = (site(), with_receipts());
+    let receipt = format!(r#"1 result {} {{"charge":1234567}}"#, "a".repeat(64));
+    postgres.query(&format!(
+        "INSERT INTO lock_claims_v1 SELECT convert_to('shop:j' || md5(n::text) || 'pay', 'UTF8'), 'none', '{receipt}', 9e12, 9e12 FROM generate_series(1, 100000) n"
+    ));
+    let bytes = postgres.query("SELECT pg_total_relation_size('lock_claims_v1') / 100000");
+    assert!(
+        (250..320).contains(&bytes.parse::<u32>().unwrap()),
+        "{bytes} bytes"
     );
-    let file = folder.path().join("ca.pem");
-    let url = format!(
-        "postgres://tests@{}/postgres?sslmode=verify-full&sslrootcert={}",
-        port.address(),
-        file.display()
+    // The policy fails a statement that reads many rows, as a timeout would.
+    postgres.query("CREATE USER guest; GRANT ALL ON lock_claims_v1 TO guest");
+    postgres.query(
+        "CREATE FUNCTION few() RETURNS bool LANGUAGE sql AS $$ SELECT 1 / (set_config('test.rows', \
+         (coalesce(nullif(current_setting('test.rows', true), ''), '0')::int + 1)::text, true)::int < 5000)::int = 1 $$",
     );
-    for (trusted, status, text) in [
-        (authority, 0, "in doubt"),
-        (Authority::new("other"), 69, "certificate"),
-    ] {
-        std::fs::write(&file, trusted.pem()).unwrap();
-        let output = site.assert(&format!("LOCK_DATABASE='{url}' lockctl inspect k"), status);
-        assert!(format!("{output:?}").contains(text), "{output:?}");
-    }
+    postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON lock_claims_v1 USING (few())");
+    let url = postgres.url().replace("tests@", "guest@");
+    let listed = site.json(&format!("--database '{url}' list"), 0)["locks"].take();
+    let keys: Vec<_> = listed
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|lock| &lock["key"])
+        .collect();
+    assert_eq!(keys, ["job", "k"]);
+}
+
+#[test]
+fn replicas_without_redis_have_to_restart_after_a_rerun() {
+    let (site, postgres) = (site(), with_receipts());
+    let rerun = format!(
+        "LOCK_NODES='memory()' lockctl --database '{}' rerun job --yes",
+        postgres.url()
+    );
+    let (output, _) = site.assert(&rerun, 0);
+    assert!(output.contains("restart"), "{output}");
 }
 
 #[test]

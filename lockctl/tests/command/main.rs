@@ -4,6 +4,7 @@
 mod admin;
 #[cfg(all(feature = "database", feature = "tls"))]
 mod database;
+mod database_url;
 mod faults;
 mod list;
 mod permits;

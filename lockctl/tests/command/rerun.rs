@@ -9,7 +9,11 @@ async fn it_starts_a_job_long_after_its_due_time() {
     site.assert("LOCK_NODES='memory()' lockctl rerun k --now --yes", 64);
     site.assert("lockctl rerun k --now", 2);
     assert!(site.json("inspect k", 0)["run_requested_ms"].is_null());
-    let (_, warning) = site.assert("lockctl rerun k --now --yes", 0);
+    let (answer, warning) = site.assert("lockctl rerun k --now --yes", 0);
+    assert!(
+        answer.contains("If a replica") && answer.contains("lockctl inspect"),
+        "{answer}"
+    );
     assert!(warning.contains("check the key"), "{warning}");
     assert!(
         site.assert("lockctl inspect k", 0)
@@ -33,4 +37,51 @@ async fn it_starts_a_job_long_after_its_due_time() {
     .await;
     let (_, message) = site.assert("lockctl rerun k --now --yes", 2);
     assert!(message.contains("which is its last due time"), "{message}");
+}
+
+#[tokio::test]
+async fn it_accepts_a_job_whose_schedule_has_become_shorter() {
+    let site = Site::start(3);
+    site.assert("$RUN --cron '0 0 29 2 *' --catch-up 1500d -- true", 0);
+    site.assert("lockctl rerun k --now --yes", 2);
+    let hour = (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600 + 12) % 24;
+    let mut replica = site.spawn(
+        &format!("--ttl 60s --cron '0 {hour} * * *' --repeat"),
+        "echo runs",
+    );
+    lock_tests::eventually(lock_tests::DEADLINE, "the request is accepted", || {
+        site.shell("lockctl rerun k --now --yes")
+            .output()
+            .unwrap()
+            .status
+            .success()
+    })
+    .await;
+    // The first replica only looks for a request every 25 seconds.
+    replica.kill();
+    let mut replica = site.spawn(
+        &format!("--ttl 60s --cron '0 {hour} * * *' --repeat"),
+        "echo runs",
+    );
+    while replica.line().await != "runs" {}
+}
+
+#[test]
+fn each_command_of_the_runbook_works_without_a_prefix() {
+    let (site, runbook) = (Site::start(1), include_str!("../../../deploy/runbook.md"));
+    let commands: Vec<_> = runbook.split("deploy/lockctl -- ").skip(1).collect();
+    assert!(commands.len() >= 8, "{commands:?}");
+    for command in commands
+        .iter()
+        .map(|rest| rest.split(['`', '\n']).next().unwrap())
+    {
+        let output = site
+            .shell(&format!("LOCK_PREFIX= {command}"))
+            .output()
+            .unwrap();
+        assert!(
+            matches!(output.status.code(), Some(0..=2)),
+            "{command}: {output:?}"
+        );
+    }
 }

@@ -20,7 +20,19 @@ pub async fn each_fault_of_the_setup_names_its_fix<D: Driver>() {
     let of = async |user| D::pool(&postgres.url().replace("tests@", user), 1).await;
     let (guest, reader) = (of("guest@").await, of("reader@").await);
     assert_fails::<D>(&guest, "SELECT 1", 500, "GRANT").await;
-    postgres.query("GRANT ALL ON lock_claims_v1 TO guest; ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
+    postgres.query(
+        "GRANT ALL ON lock_claims_v1 TO guest; REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC",
+    );
+    let revoked = book_and::<D>(lock("k").redis_is_optional(), &guest, "SELECT 1").await;
+    let revoked = revoked.expect_err("it may not").to_string();
+    assert!(
+        revoked.contains("EXECUTE ON FUNCTION set_config"),
+        "{revoked}"
+    );
+    let stranger = book_and::<D>(lock("k"), &of("stranger@").await, "SELECT 1").await;
+    let stranger = stranger.expect_err("it is unknown").to_string();
+    assert!(stranger.contains("login"), "{stranger}");
+    postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
     assert_fails::<D>(&guest, "SELECT 1", 500, "CREATE POLICY").await;
     assert_fails::<D>(&reader, "SELECT 1", 503, "primary").await;
     // The read-only connection is closed, so a new one reaches the new primary.
@@ -90,6 +102,25 @@ pub async fn a_transaction_that_ends_early_leaves_a_doubt<D: Driver>() {
     assert!(matches!(call("failed", "SELECT 1 / 0").await, Ok(Err(_))));
     assert!(matches!(call("failed", "SELECT 1").await, Ok(Ok(_))));
     assert_eq!(postgres.query(COUNTS), "2|2");
+}
+
+/// The statement ends before the wait for the row does.
+pub async fn a_short_statement_timeout_does_not_end_the_wait_for_a_row<D: Driver>() {
+    let (postgres, _) = start::<D>(1).await;
+    postgres.query("CREATE USER hasty SUPERUSER; ALTER USER hasty SET statement_timeout = '200ms'");
+    let pool = D::pool(&postgres.url().replace("tests@", "hasty@"), 1).await;
+    let mut holder = Peer::start(postgres.client());
+    holder.write_line("BEGIN; INSERT INTO lock_claims_v1 (key, owner) VALUES ('k', '');");
+    holder.expect("BEGIN").await;
+    holder.expect("INSERT 0 1").await;
+    let waiting = lock("k").wait(Duration::from_secs(1)).redis_is_optional();
+    let error = book_and::<D>(waiting, &pool, "SELECT 1")
+        .await
+        .expect_err("the row is locked");
+    assert!(
+        error.is_busy() && error.elapsed() >= Duration::from_secs(1),
+        "{error}"
+    );
 }
 
 /// The call is busy, and has used the same connection for all its tries.

@@ -48,6 +48,7 @@ macro_rules! driver_tests {
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
                 errors::a_transaction_that_ends_early_leaves_a_doubt
+                errors::a_short_statement_timeout_does_not_end_the_wait_for_a_row
                 errors::a_locked_row_costs_no_connection
             );
         }

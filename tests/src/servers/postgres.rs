@@ -108,12 +108,20 @@ impl Postgres {
 
     /// Starts a `PgBouncer` in transaction mode, with so many connections to the server.
     pub fn pooler(&self, connections: u32) -> Pooler {
+        self.pooler_with(
+            connections,
+            "ignore_startup_parameters = extra_float_digits",
+        )
+    }
+
+    /// Starts a `PgBouncer` with one more line of settings. sqlx needs that of [`pooler`](Self::pooler).
+    pub fn pooler_with(&self, connections: u32, setting: &str) -> Pooler {
         let directory = self.directory.path().display();
         let settings = format!(
             "[databases]\npostgres = host={directory} port={PORT} user={USER}\n\
              [pgbouncer]\nlisten_port = {POOLER_PORT}\nunix_socket_dir = {directory}\nauth_type = any\n\
              pool_mode = transaction\ndefault_pool_size = {connections}\nserver_login_retry = 1\n\
-             server_round_robin = 1\nignore_startup_parameters = extra_float_digits\n"
+             server_round_robin = 1\n{setting}\n"
         );
         let file = self.directory.path().join("pgbouncer.ini");
         std::fs::write(&file, settings).expect("the temporary directory is writable");

@@ -2,8 +2,10 @@
 //!
 //! Its connection knows whether it is in a transaction, so a nested one of the function becomes a savepoint.
 
+use std::num::NonZeroU32;
 use std::ops::{Deref, DerefMut};
 
+use diesel::connection::InstrumentationEvent;
 use diesel::pg::Pg;
 use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
 use diesel::result::{ConnectionError, Error, QueryResult};
@@ -68,6 +70,8 @@ enum Progress {
 struct Checkout<C: Taken> {
     connection: Option<C>,
     state: Progress,
+    /// The instrumentation of Diesel has seen a transaction begin, and not yet its end.
+    is_watched: bool,
 }
 
 impl<C: Taken> Checkout<C> {
@@ -78,9 +82,25 @@ impl<C: Taken> Checkout<C> {
         }
     }
 
+    fn report_end(&mut self, commits: bool) {
+        let event = if commits {
+            InstrumentationEvent::commit_transaction
+        } else {
+            InstrumentationEvent::rollback_transaction
+        };
+        if let (true, Some(connection)) =
+            (std::mem::take(&mut self.is_watched), &mut self.connection)
+        {
+            connection
+                .instrumentation()
+                .on_connection_event(event(NonZeroU32::MIN));
+        }
+    }
+
     /// Ends the transaction with all its savepoints. If the server refuses a commit, it has rolled back.
     async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
         self.state = Progress::Unknown;
+        self.report_end(sql == "COMMIT");
         let ended = self.connection().batch_execute(sql).await;
         let ended = ended.map_err(|error| convert(&error));
         if !ended.as_ref().is_err_and(|error| error.code.is_none()) {
@@ -93,6 +113,7 @@ impl<C: Taken> Checkout<C> {
 
 impl<C: Taken> Drop for Checkout<C> {
     fn drop(&mut self) {
+        self.report_end(false);
         if let Some(connection) = self.connection.take_if(|_| self.state != Progress::Idle) {
             connection.close();
         }
@@ -107,6 +128,7 @@ impl<C: Taken> DieselSession<C> {
         Self(Checkout {
             connection: Some(connection),
             state: Progress::Idle,
+            is_watched: false,
         })
     }
 }
@@ -134,11 +156,11 @@ impl<C: Taken> Session for DieselSession<C> {
     }
 
     async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
-        self.0.state = Progress::Unknown;
+        (self.0.state, self.0.is_watched) = (Progress::Unknown, true);
         let begun = AnsiTransactionManager::begin_transaction_sql(self.connection(), sql).await;
         // A test transaction keeps its connection. With a new one, the next call would really commit.
         if matches!(begun, Err(diesel::result::Error::AlreadyInTransaction)) {
-            self.0.state = Progress::Idle;
+            (self.0.state, self.0.is_watched) = (Progress::Idle, false);
         }
         begun.map_err(|error| convert(&error))?;
         self.0.state = Progress::Open;
@@ -183,6 +205,7 @@ impl<C: Taken> Drop for DieselSession<C> {
             let mut taken = Checkout {
                 connection: self.0.connection.take(),
                 state: Progress::Open,
+                is_watched: self.0.is_watched,
             };
             runtime.spawn(async move { drop(timeout(CLEAN_UP, taken.end("ROLLBACK")).await) });
         }

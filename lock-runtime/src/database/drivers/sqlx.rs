@@ -82,6 +82,7 @@ macro_rules! implement {
 
         use super::{Prepares, Progress};
         use crate::database::drivers::CLEAN_UP;
+        use crate::database::failure::{Cause, NO_TLS};
         use crate::database::limits::in_two_waits;
         use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
@@ -189,7 +190,7 @@ macro_rules! implement {
                 let is_queued = self.num_idle() == 0 && self.size() >= self.options().get_max_connections();
                 let connection = in_two_waits(self.options().get_acquire_timeout(), is_queued, acquire).await;
                 let connection = connection.unwrap_or(Err(Error::PoolTimedOut));
-                let taken = Some(Checkout { connection: connection.map_err(convert)?, state: Progress::Idle });
+                let taken = Some(Checkout { connection: connection.map_err(not_connected)?, state: Progress::Idle });
                 Ok(Pooled { taken, dialect, is_prepared: true })
             }
         }
@@ -295,9 +296,24 @@ macro_rules! implement {
             }
         }
 
+        fn not_connected(error: Error) -> DatabaseError {
+            // The errors of rustls arrive as invalid data.
+            let is_invalid = matches!(&error, Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData);
+            if is_invalid || matches!(error, Error::Tls(_)) {
+                return DatabaseError::new(Some(NO_TLS), error.to_string());
+            }
+            convert(error)
+        }
+
         fn convert(error: Error) -> DatabaseError {
             match error {
-                Error::Database(error) => DatabaseError::new(error.code().as_deref(), error.message()),
+                Error::Database(error) => {
+                    let mut error = DatabaseError::new(error.code().as_deref(), error.message());
+                    if Cause::of(&error) == Cause::OtherStatements {
+                        error.message.push_str("; write `database = unprepared(&pool)` to do without them");
+                    }
+                    error
+                }
                 other => DatabaseError::new(None, other.to_string()),
             }
         }

@@ -77,6 +77,7 @@ impl Missed {
 
     /// Logs the due times after the last run, up to and including `until`.
     fn log(&mut self, report: &JobReport, last: Option<&LastRun>, until: SystemTime) {
+        correct_next_due(report, last);
         let from = self.settled.max(last.and_then(LastRun::due)).or(self.start);
         self.settled = self.settled.max(Some(until));
         let (name, timetable) = (report.options.name, report.options.timetable());
@@ -88,6 +89,19 @@ impl Missed {
         if let Some(from) = missed.next() {
             tracing::warn!(name, %from, until = %Utc(until), "job missed further due times");
         }
+    }
+}
+
+/// The last run may have had a schedule with a longer period.
+fn correct_next_due(report: &JobReport, last: Option<&LastRun>) {
+    let next = || report.options.timetable()?.calendar.next(last?.due()?);
+    if let (Some(last), Some(next)) = (last, next())
+        && last.next_due.is_some_and(|stored| next < stored)
+    {
+        report
+            .manager
+            .quorum
+            .advance_next_due(report.options.first_key(), last.tick, next);
     }
 }
 

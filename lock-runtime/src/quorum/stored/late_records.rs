@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::record::Schedule;
 use crate::key::LockKey;
-use crate::node::{Kept, KeptRecord, latest};
+use crate::node::{Kept, KeptRecord, LockOwner, latest};
 use crate::quorum::{Grant, Quorum};
 use crate::util::mutex::Locked;
 
@@ -88,12 +88,28 @@ impl Quorum {
         if is_known || cleared >= run.token || left.is_zero() {
             return true;
         }
+        let kept = |owner| {
+            let record = run
+                .schedule
+                .record(None, Duration::ZERO, (cleared, run.token), owner);
+            KeptRecord {
+                record: Arc::new(record),
+                left,
+            }
+        };
+        self.send_record(key, kept).await
+    }
+
+    /// Sends a record to all nodes, without the lock. Returns whether a majority has confirmed it.
+    pub(super) async fn send_record(
+        self: &Arc<Self>,
+        key: &LockKey,
+        kept: impl FnOnce(LockOwner) -> KeptRecord,
+    ) -> bool {
         let Ok(mut grant) = Grant::without_nodes(self, key, TTL) else {
             return false;
         };
-        let (tokens, owner) = ((cleared, run.token), grant.owner.token.owner());
-        let record = Arc::new(run.schedule.record(None, Duration::ZERO, tokens, owner));
-        grant.leave(Kept::Run(KeptRecord { record, left }));
+        grant.leave(Kept::Run(kept(grant.owner.token.owner())));
         grant.release().confirmed().await.is_ok()
     }
 }

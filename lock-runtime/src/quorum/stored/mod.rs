@@ -2,6 +2,7 @@
 
 pub(super) mod late_records;
 pub(super) mod mark;
+mod next_due;
 pub(super) mod record;
 pub(crate) mod reruns;
 pub(super) mod reserved_memory;

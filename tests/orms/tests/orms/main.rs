@@ -1,5 +1,6 @@
 //! The drivers of `SeaORM` and diesel-async pass the tests of all drivers.
 
+mod advice;
 mod leftovers;
 mod once;
 mod recipes;

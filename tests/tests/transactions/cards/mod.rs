@@ -308,6 +308,22 @@ async fn taking_a_mark_back_waits_for_the_standby_even_if_the_mark_is_gone() {
 }
 
 #[tokio::test]
+async fn a_body_that_keeps_the_last_connection_hears_that_its_point_needs_one() {
+    let (postgres, _) = start().await;
+    let options = PgPoolOptions::new()
+        .max_connections(1)
+        .acquire_timeout(Duration::from_secs(5));
+    let db = options.connect(&postgres.url()).await.unwrap();
+    let lock = request(&alone(), "pay", 500).database(db.clone());
+    let paid = lock.run(|lease| async move {
+        let _kept = db.acquire().await?;
+        charge(lease, Provider::Charges(1)).await
+    });
+    let error = lock_error(paid.await.unwrap());
+    assert!(error.to_string().contains("second connection"), "{error}");
+}
+
+#[tokio::test]
 async fn a_value_that_cannot_be_stored_still_ends_the_doubt() {
     let (_postgres, db) = start().await;
     let pay = || {

@@ -1,0 +1,144 @@
+//! `lockctl` never uses another table, or weaker security, than the URL asks for.
+
+use lock_tests::Authority;
+
+use crate::database::{site, with_receipts};
+use crate::site::Site;
+
+#[track_caller]
+fn assert_inspects(site: &Site, url: &str, status: i32, text: &str) {
+    let output = site.assert(&format!("LOCK_DATABASE='{url}' lockctl inspect k"), status);
+    let output = format!("{output:?}");
+    assert!(output.contains(text), "{url}: {output}");
+    for wrong in ["hunter2", "check that the database runs"] {
+        assert!(!output.contains(wrong), "{url}: {output}");
+    }
+}
+
+#[test]
+fn each_parameter_is_followed_or_refused() {
+    let (site, postgres) = (site(), with_receipts());
+    postgres.query(
+        "CREATE SCHEMA app; CREATE TABLE app.lock_claims_v1 (LIKE lock_claims_v1 INCLUDING ALL)",
+    );
+    let form = "options=-csearch_path%3D";
+    for (parameters, status, text) in [
+        ("schema=app", 64, form),
+        ("currentSchema=app", 64, form),
+        ("search_path=app", 64, form),
+        ("options=-csearch_path%3Dapp", 0, "free"),
+        ("schema=public&connect_timeout=5&", 0, "in doubt"),
+        (
+            "options[search_path]=public&ssl-mode=prefer&statement-cache-capacity=0",
+            0,
+            "in doubt",
+        ),
+        ("ssl=true", 69, "TLS"),
+        ("sslrootcert=system", 69, "TLS"),
+        ("sslrootcert=system&sslmode=require", 64, "verify-full"),
+        ("sslrootcert=/hunter2&sslmode=require", 64, "`sslrootcert`"),
+        ("sslmod=require", 64, "unknown"),
+        ("hunter2", 64, "unknown"),
+        ("sslmode=hunter2", 64, "`sslmode`"),
+        ("connect_timeout=5?sslmode=require", 64, "`&`"),
+        ("password=hunter2#&sslmode=require", 64, "percent"),
+        ("channel_binding=require", 64, "`channel_binding`"),
+        ("gssencmode=require", 64, "`gssencmode`"),
+        ("sslcrl=hunter2", 64, "`sslcrl`"),
+        ("host=a,b", 64, "one host"),
+        ("user=stranger", 69, "check the URL"),
+    ] {
+        assert_inspects(
+            &site,
+            &format!("{}&{parameters}", postgres.url()),
+            status,
+            text,
+        );
+    }
+    let url = postgres.url();
+    for url in [
+        url.replace("localhost:5432", ""),
+        url.replace("localhost", ""),
+        format!("“{url}”"),
+        format!("«\u{a0}{url}\u{a0}»"),
+    ] {
+        assert_inspects(&site, &url, 0, "in doubt");
+    }
+    assert_inspects(
+        &site,
+        &url.replace("5432", "5432,other:5432"),
+        64,
+        "one host",
+    );
+    let other_table = format!("lockctl --database '{url}&{form}app' clear-result paid --yes");
+    site.assert(&other_table, 2);
+}
+
+#[test]
+fn it_verifies_the_certificate_whenever_psql_does() {
+    let (site, mut postgres, authority) = (site(), with_receipts(), Authority::new("ours"));
+    let (port, folder) = (
+        postgres.restart_with_tls(&authority.certificate()),
+        tempfile::tempdir().unwrap(),
+    );
+    let [ours, other] =
+        [("ours", authority), ("other", Authority::new("other"))].map(|(name, authority)| {
+            let file = folder.path().join(name);
+            std::fs::write(&file, authority.pem()).unwrap();
+            file.display().to_string()
+        });
+    let url =
+        |parameters: &str| format!("postgres://tests@{}/postgres?{parameters}", port.address());
+    for mode in [
+        "sslmode=require",
+        "ssl=true",
+        "sslmode=verify-ca",
+        "sslmode=verify-full",
+    ] {
+        assert_inspects(
+            &site,
+            &url(&format!("{mode}&sslrootcert={ours}")),
+            0,
+            "in doubt",
+        );
+        assert_inspects(
+            &site,
+            &url(&format!("{mode}&sslrootcert={other}")),
+            69,
+            "certificate",
+        );
+    }
+    assert_inspects(&site, &url("ssl=true"), 0, "in doubt");
+    assert_inspects(
+        &site,
+        &url("sslmode=require&channel_binding=require"),
+        0,
+        "channel_binding",
+    );
+    for parameters in [
+        "sslrootcert=system",
+        "sslmode=verify-full&sslrootcert=system",
+    ] {
+        assert_inspects(&site, &url(parameters), 69, "certificate");
+        site.assert(
+            &format!(
+                "SSL_CERT_FILE={ours} lockctl --database '{}' inspect k",
+                url(parameters)
+            ),
+            0,
+        );
+    }
+}
+
+#[test]
+fn it_works_through_a_pgbouncer_with_its_defaults() {
+    let (site, postgres) = (site(), with_receipts());
+    let pooler = postgres.pooler_with(2, "");
+    assert_inspects(&site, &pooler.url, 0, "in doubt");
+    assert_inspects(
+        &site,
+        &pooler.url.replace("/postgres?", "/other?"),
+        69,
+        "login",
+    );
+}

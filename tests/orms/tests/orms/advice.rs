@@ -1,0 +1,92 @@
+//! What the errors and the instrumentation of the ORMs tell.
+
+use std::sync::{Arc, Mutex};
+
+use diesel::connection::InstrumentationEvent;
+use lock_runtime::LockManager;
+use lock_runtime::transaction::create_table;
+
+use super::*;
+
+async fn behind_a_pooler<D: Driver>() {
+    let postgres = Postgres::start();
+    let pooler = postgres.pooler(2);
+    create_table(&D::pool(&postgres.url(), 1).await)
+        .await
+        .unwrap();
+    // The pooler takes its connections in turn, so it needs two.
+    let mut clients = [(); 2].map(|()| postgres.client());
+    let host = clients.each_mut().map(|client| {
+        client
+            .args(["--port", "6432", "--command", "SELECT pg_sleep(0.5)"])
+            .spawn()
+            .unwrap()
+    });
+    for mut client in host {
+        client.wait().unwrap();
+    }
+    let pool = D::pool(
+        &pooler.url.replace(
+            "localhost:6432/postgres?",
+            "localhost:5432/postgres?port=6432&",
+        ),
+        1,
+    )
+    .await;
+    let error = lock_tests::eventually_async(lock_tests::DEADLINE, "a call fails", || async {
+        let lock = LockManager::in_memory().lock("k").transaction(&pool);
+        lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+            .await
+            .err()
+    });
+    let error = error.await.to_string();
+    assert!(
+        error.contains("max_prepared_statements") && !error.contains("unprepared"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn the_advice_for_a_pooler_is_not_that_for_sqlx() {
+    behind_a_pooler::<SeaOrm>().await;
+    behind_a_pooler::<Deadpool>().await;
+}
+
+#[tokio::test]
+async fn diesel_sees_the_end_of_each_transaction() {
+    let (postgres, events) = (Postgres::start(), Arc::new(Mutex::new(Vec::new())));
+    let pool = Deadpool::pool(&postgres.url(), 1).await;
+    create_table(&pool).await.unwrap();
+    let seen = Arc::clone(&events);
+    pool.get()
+        .await
+        .unwrap()
+        .set_instrumentation(move |event: InstrumentationEvent<'_>| {
+            seen.lock().unwrap().extend(match event {
+                InstrumentationEvent::BeginTransaction { .. } => Some("begin"),
+                InstrumentationEvent::CommitTransaction { .. } => Some("commit"),
+                InstrumentationEvent::RollbackTransaction { .. } => Some("rollback"),
+                _ => None,
+            });
+        });
+    for (outcome, end) in [(Ok(()), "commit"), (Err(()), "rollback")] {
+        let lock = LockManager::in_memory().lock("k").transaction(&pool);
+        let ended = lock.run(move |tx, _| {
+            Box::pin(async move {
+                let built = tx
+                    .build_transaction()
+                    .run(async |_| diesel::QueryResult::Ok(()))
+                    .await;
+                assert_eq!(built, Err(diesel::result::Error::AlreadyInTransaction));
+                outcome
+            })
+        });
+        assert_eq!(ended.await.unwrap(), outcome);
+        // A call may delete expired rows first, in a transaction of its own.
+        let events = std::mem::take(&mut *events.lock().unwrap());
+        assert!(
+            events.ends_with(&["begin", end]) && events.len() % 2 == 0,
+            "{events:?}"
+        );
+    }
+}
