@@ -109,10 +109,10 @@ fn read(pair: &str, tls: &mut Tls) -> Result<bool, String> {
             tls.mode = tls
                 .mode
                 .filter(|mode| verifies(*mode))
-                .or(Some(PgSslMode::Require))
+                .or(Some(PgSslMode::Require));
         }
         ("sslrootcert" | "ssl-root-cert" | "ssl-ca", root) => {
-            tls.root = (!root.is_empty()).then(|| root.into())
+            tls.root = (!root.is_empty()).then(|| root.into());
         }
         ("channel_binding", "require") => tls.binds_channel = true,
         ("channel_binding" | "gssencmode", "disable" | "prefer")
@@ -144,7 +144,7 @@ impl Tls {
         let mut mode = self.mode.unwrap_or(options.get_ssl_mode());
         match self.root.as_deref() {
             Some("system") if matches!(self.mode, None | Some(PgSslMode::VerifyFull)) => {
-                mode = PgSslMode::VerifyFull
+                mode = PgSslMode::VerifyFull;
             }
             Some("system") => return Err("`sslrootcert=system` needs `sslmode=verify-full`".into()),
             Some(file) if verifies(mode) || matches!(mode, PgSslMode::Require) => {

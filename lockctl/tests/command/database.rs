@@ -137,7 +137,7 @@ fn it_lists_a_large_table_in_short_statements() {
     postgres.query("CREATE USER guest; GRANT ALL ON lock_claims_v1 TO guest");
     postgres.query(
         "CREATE FUNCTION few() RETURNS bool LANGUAGE sql AS $$ SELECT 1 / (set_config('test.rows', \
-         (coalesce(nullif(current_setting('test.rows', true), ''), '0')::int + 1)::text, true)::int < 5000)::int = 1 $$",
+         (coalesce(nullif(current_setting('test.rows', true), ''), '0')::int + 1)::text, true)::int < 5000)::int <> 0 $$",
     );
     postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON lock_claims_v1 USING (few())");
     let url = postgres.url().replace("tests@", "guest@");

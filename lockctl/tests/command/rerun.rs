@@ -68,7 +68,10 @@ async fn it_accepts_a_job_whose_schedule_has_become_shorter() {
 
 #[test]
 fn each_command_of_the_runbook_works_without_a_prefix() {
-    let (site, runbook) = (Site::start(1), include_str!("../../../deploy/runbook.md"));
+    let (site, runbook) = (
+        crate::database::site(),
+        include_str!("../../../deploy/runbook.md"),
+    );
     let commands: Vec<_> = runbook.split("deploy/lockctl -- ").skip(1).collect();
     assert!(commands.len() >= 8, "{commands:?}");
     for command in commands

@@ -20,19 +20,10 @@ pub async fn each_fault_of_the_setup_names_its_fix<D: Driver>() {
     let of = async |user| D::pool(&postgres.url().replace("tests@", user), 1).await;
     let (guest, reader) = (of("guest@").await, of("reader@").await);
     assert_fails::<D>(&guest, "SELECT 1", 500, "GRANT").await;
-    postgres.query(
-        "GRANT ALL ON lock_claims_v1 TO guest; REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC",
-    );
-    let revoked = book_and::<D>(lock("k").redis_is_optional(), &guest, "SELECT 1").await;
-    let revoked = revoked.expect_err("it may not").to_string();
-    assert!(
-        revoked.contains("EXECUTE ON FUNCTION set_config"),
-        "{revoked}"
-    );
     let stranger = book_and::<D>(lock("k"), &of("stranger@").await, "SELECT 1").await;
     let stranger = stranger.expect_err("it is unknown").to_string();
     assert!(stranger.contains("login"), "{stranger}");
-    postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
+    postgres.query("GRANT ALL ON lock_claims_v1 TO guest; ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
     assert_fails::<D>(&guest, "SELECT 1", 500, "CREATE POLICY").await;
     assert_fails::<D>(&reader, "SELECT 1", 503, "primary").await;
     // The read-only connection is closed, so a new one reaches the new primary.
@@ -46,6 +37,15 @@ pub async fn each_fault_of_the_setup_names_its_fix<D: Driver>() {
     assert!(refusal.to_string().contains("migration"), "{refusal}");
     create_table(&pool).await.expect("it may");
     assert_no_warning(&postgres);
+    postgres.query(
+        "GRANT ALL ON lock_claims_v1 TO guest; REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC",
+    );
+    let revoked = book_and::<D>(lock("k").redis_is_optional(), &guest, "SELECT 1").await;
+    let revoked = revoked.expect_err("it may not").to_string();
+    assert!(
+        revoked.contains("EXECUTE ON FUNCTION set_config"),
+        "{revoked}"
+    );
     drop(postgres);
     assert_fails::<D>(&pool, "SELECT 1", 503, "check that the database runs").await;
 }
