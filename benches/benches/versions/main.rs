@@ -18,13 +18,23 @@ mod old {
     #[cfg(feature = "same-version")]
     use lock_runtime as runtime;
     pub(crate) mod calls;
+    pub(crate) mod keys;
 }
 
 #[path = "."]
 mod new {
     use lock_runtime as runtime;
     pub(crate) mod calls;
+    pub(crate) mod keys;
 }
+
+#[path = "../../src/distance.rs"]
+#[allow(
+    unreachable_pub,
+    reason = "it is also a part of the library of the benchmarks"
+)]
+mod distance;
+mod several_keys;
 
 #[global_allocator]
 static HEAP: Counted = Counted;
@@ -106,7 +116,7 @@ async fn measure() -> Result<(), Error> {
     println!("|---|---|---|---|---|");
     versions.print_row("plain", Call::Plain).await?;
     versions.print_row("job with `tick`", Call::Job).await?;
-    for fsync in ["off", "on"] {
+    for fsync in ["on", "off"] {
         postgres.query(&format!("ALTER SYSTEM SET fsync = {fsync}"));
         postgres.query("SELECT pg_reload_conf()");
         eventually(DEADLINE, "the setting applies", || {
@@ -122,7 +132,7 @@ async fn measure() -> Result<(), Error> {
     for ((call, old), (_, new)) in versions.0.bytes().into_iter().zip(versions.1.bytes()) {
         println!("| {call} | {old:?} | {new:?} |");
     }
-    Ok(())
+    several_keys::measure(&postgres).await
 }
 
 #[tokio::main]

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::try_join_all;
 use tokio::time::timeout_at;
 
 use super::release_watch::ReleaseWatch;
@@ -17,10 +18,13 @@ use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, longest_attempt};
 /// trip, and costs the others one more command.
 const EXPECT_BUSY: u8 = 64;
 
+/// These requests do not count as attempts, so a call sends few of them at a time.
+const RAISES_AT_A_TIME: usize = 32;
+
 pub(super) struct Locks<'a> {
     caller: WaitingCaller<'a>,
     /// While a call with several keys pauses, it has only the first ones, or none.
-    turns: PerKey<Turn>,
+    pub(super) turns: PerKey<Turn>,
     is_first: bool,
     /// Exists if the last attempt expects a busy lock.
     remaining: Option<Remaining>,
@@ -46,7 +50,8 @@ impl Asking for Locks<'_> {
         count: &mut u32,
     ) -> Result<Attempted<Grants>, NotAcquired> {
         let (acquirer, options) = (self.caller.acquirer, self.caller.options);
-        if std::mem::take(&mut self.is_first) {
+        let is_first = std::mem::take(&mut self.is_first);
+        if is_first {
             let others = &acquirer.quorum.other_processes;
             watch.others_ask = self.turns.iter().any(|turn| others.wait_for(turn.key()));
         }
@@ -56,6 +61,8 @@ impl Asking for Locks<'_> {
         } else {
             Strategy::AllAtOnce
         };
+        let is_at_once =
+            is_first && self.turns.len() > 1 && !watch.others_ask && !self.has_busy_key();
         *count = count.saturating_add(1);
         if is_last && self.turns.len() == 1 {
             let one_less = |calls: u8| calls.checked_sub(1);
@@ -65,9 +72,13 @@ impl Asking for Locks<'_> {
             self.remaining = counted.is_ok().then(Remaining::default);
         }
         let grants = if options.redis_is_optional {
-            Box::pin(self.caller.even_in_outage(self.acquire_all(strategy))).await
+            Box::pin(
+                self.caller
+                    .even_in_outage(self.acquire_all(strategy, is_at_once, is_last)),
+            )
+            .await
         } else {
-            self.acquire_all(strategy).await
+            self.acquire_all(strategy, is_at_once, is_last).await
         };
         if !acquirer.quorum.lifecycle.admits(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
@@ -89,6 +100,7 @@ impl Asking for Locks<'_> {
             Err(NotAcquired::Refused(error)) => error,
         };
         if error.is_busy() {
+            self.note_busy(&error);
             Box::pin(self.learn_holder(watch, &mut error, is_last)).await;
         }
         if strategy == Strategy::AllAtOnce {
@@ -144,35 +156,67 @@ impl<'a> Locks<'a> {
             .is_some_and(|deadline| deadline.elapsed() > attempt)
     }
 
-    /// Acquires the locks in their order. If one fails, the others are released.
-    async fn acquire_all(&self, strategy: Strategy) -> Result<PerKey<Grant>, NotAcquired> {
-        let turns = &*self.turns;
-        let ttl = self.caller.options.ttl;
-        let mut grants = PerKey::with_capacity(turns.len());
-        for turn in turns {
-            let tokens = match turns {
-                _ if !self.caller.options.needs_token() => 0,
-                [turn] if self.caller.options.remember.is_none() => {
-                    handover::tokens(ttl, turn.next_needs())
-                }
-                _ => 1,
-            };
-            let quorum = &self.caller.acquirer.quorum;
-            let wanted = LockAttempt {
-                tokens,
-                lookup: self.caller.options.lookup_at(turn.key()),
-                origin: self.caller.options.origin,
-                remaining: self.remaining.clone(),
-                ..LockAttempt::new(turn.key(), ttl)
-            };
-            grants.push(quorum.acquire(&wanted, strategy).await?);
+    fn has_busy_key(&self) -> bool {
+        let (acquirer, mut turns) = (self.caller.acquirer, self.turns.iter());
+        let now = acquirer.quorum.runtime.now();
+        turns.any(|turn| acquirer.busy_keys.has(turn.key(), now))
+    }
+
+    pub(super) fn note_busy(&self, error: &LockError) {
+        if let LockError::Busy { key, .. } = error {
+            let acquirer = self.caller.acquirer;
+            acquirer.busy_keys.add(key, acquirer.quorum.runtime.now());
+        }
+    }
+
+    /// Acquires the locks. If one fails, the others are released.
+    async fn acquire_all(
+        &self,
+        strategy: Strategy,
+        is_at_once: bool,
+        is_last: bool,
+    ) -> Result<PerKey<Grant>, NotAcquired> {
+        let mut grants = PerKey::new();
+        if is_at_once {
+            grants = Box::pin(self.acquire_at_once(is_last)).await?;
+        } else {
+            self.ask_in_order(&mut grants, strategy).await?;
         }
         if grants.len() > 1 {
-            share_fence(&mut grants).await?;
+            Box::pin(share_fence(&mut grants)).await?;
             // The first locks were acquired earlier than the last one.
             grants.iter().try_for_each(Grant::check_time)?;
         }
         Ok(grants)
+    }
+
+    /// Asks for the keys after those that it has, one after the other.
+    pub(super) async fn ask_in_order(
+        &self,
+        grants: &mut PerKey<Grant>,
+        strategy: Strategy,
+    ) -> Result<(), NotAcquired> {
+        for turn in &self.turns[grants.len()..] {
+            grants.push(self.ask(turn, strategy).await?);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn ask(&self, turn: &Turn, strategy: Strategy) -> Result<Grant, NotAcquired> {
+        let options = self.caller.options;
+        let tokens = match &*self.turns {
+            _ if !options.needs_token() => 0,
+            [_] if options.remember.is_none() => handover::tokens(options.ttl, turn.next_needs()),
+            _ => 1,
+        };
+        let wanted = LockAttempt {
+            tokens,
+            lookup: options.lookup_at(turn.key()),
+            origin: options.origin,
+            remaining: self.remaining.clone(),
+            ..LockAttempt::new(turn.key(), options.ttl)
+        };
+        self.caller.acquirer.quorum.acquire(&wanted, strategy).await
     }
 
     /// Finds out when the holder loses the lock, and watches the lock if the call waits for it.
@@ -223,8 +267,8 @@ async fn share_fence(grants: &mut [Grant]) -> Result<(), LockError> {
     while let Some(largest) = grants.iter().filter_map(Grant::token).max()
         && grants.iter().any(|grant| grant.token() != Some(largest))
     {
-        for grant in &mut *grants {
-            grant.raise_fence(largest).await?;
+        for some in grants.chunks_mut(RAISES_AT_A_TIME) {
+            try_join_all(some.iter_mut().map(|grant| grant.raise_fence(largest))).await?;
         }
     }
     Ok(())

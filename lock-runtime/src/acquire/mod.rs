@@ -3,6 +3,8 @@
 //! All of it runs in the future of the caller. If that is dropped, the locks that were acquired are released, and the
 //! next caller gets the turn.
 
+mod at_once;
+mod busy_keys;
 mod in_turn;
 mod locks;
 mod long_wait;
@@ -29,6 +31,7 @@ use crate::options::LockOptions;
 use crate::quorum::{Grant, LockAttempt, NotAcquired, Quorum, Strategy, longest_attempt};
 use crate::telemetry::CallMetrics;
 
+use busy_keys::BusyKeys;
 use in_turn::Enclosed;
 use locks::Locks;
 use outage::Outage;
@@ -47,6 +50,7 @@ pub(crate) struct Acquirer {
     pub(crate) is_unavailable: bool,
     /// How many more calls expect a busy lock, because an earlier one was busy.
     expect_busy: AtomicU8,
+    busy_keys: BusyKeys,
     outage: Outage,
 }
 
@@ -64,6 +68,7 @@ impl Acquirer {
             max_ttl,
             is_unavailable: false,
             expect_busy: AtomicU8::new(0),
+            busy_keys: BusyKeys::default(),
             outage: Outage::default(),
         }
     }

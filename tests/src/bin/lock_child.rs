@@ -19,6 +19,7 @@ async fn main() {
             count(&locks, owner, rounds, Path::new(record), Path::new(counter)).await;
         }
         ["hold", key] => hold(&locks, key).await,
+        ["all", ..] => all(&locks, &arguments[1..]).await,
         ref other => panic!("unknown arguments: {other:?}"),
     }
 }
@@ -52,4 +53,18 @@ async fn hold(locks: &LockManager, key: &str) {
     waiting.await.expect("standard input can be read");
     lease.release().await.expect("the lock can be released");
     println!("released");
+}
+
+/// Asks once for the locks at the next line of input, and keeps them until the line after it.
+async fn all(locks: &LockManager, keys: &[String]) {
+    assert!(locks.ready().await);
+    println!("ready");
+    std::io::stdin().lines().next();
+    let lease = locks.lock_all(keys).ttl(TTL).acquire().await;
+    match &lease {
+        Ok(_) => println!("held"),
+        Err(error) if error.is_busy() => println!("busy"),
+        Err(error) => panic!("{error}"),
+    }
+    std::io::stdin().lines().next();
 }

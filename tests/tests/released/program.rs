@@ -1,6 +1,6 @@
 //! Stores and clears results. `scripts/released` compiles this file with the library of the last release.
 //!
-//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, or `results job DATABASE_URL KEY`.
+//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, `results all KEY...`, or `results job DATABASE_URL KEY`.
 
 use lock_runtime::{LockError, LockManager};
 use std::time::Duration;
@@ -37,6 +37,18 @@ async fn main() {
                 Err(error) => panic!("{error}"),
             }
         }
+        [action, keys @ ..] if action == "all" => {
+assert!(locks.ready().await);
+    println!("ready");
+    std::io::stdin().lines().next();
+    let lease = locks.lock_all(keys).ttl(MINUTE).acquire().await;
+    match &lease {
+        Ok(_) => println!("held"),
+        Err(error) if error.is_busy() => println!("busy"),
+        Err(error) => panic!("{error}"),
+    }
+    std::io::stdin().lines().next();
+}
         _ => panic!("wrong arguments: {arguments:?}"),
     }
     locks.shutdown(MINUTE).await;

@@ -45,6 +45,17 @@ async fn each_version_reads_the_receipts_of_the_other() {
     assert_eq!(old("new"), "skips\n");
 }
 
+#[tokio::test]
+async fn one_of_two_versions_gets_overlapping_keys() {
+    let programs = || {
+        [
+            Command::new(released("examples/results")),
+            Command::new(env!("CARGO_BIN_EXE_lock_child")),
+        ]
+    };
+    crate::waiting::several_keys::one_of_two_fresh_processes_wins(programs).await;
+}
+
 /// Runs a job until each version has skipped because of the other one. With `wait`, only a record causes a skip.
 #[tokio::test]
 async fn each_version_skips_the_ticks_that_the_other_has_run() {

@@ -8,7 +8,7 @@ mod long_wait;
 mod permits;
 mod queue;
 mod recipes;
-mod several_keys;
+pub(crate) mod several_keys;
 mod soak;
 mod stress {
     mod memory;
