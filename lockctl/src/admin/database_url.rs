@@ -9,11 +9,12 @@ use crate::exit::warn;
 
 pub(super) const FORM: &str = "write postgres://user:password@host/name or sqlite:path, with percent escapes for special characters";
 const ONE_HOST: &str = "name only one host, which is the primary";
+const MODES: &str = "`sslmode` must be disable, allow, prefer, require, verify-ca or verify-full";
 const UNKNOWN: &str = "it has an unknown parameter; check the spelling of each one, and remove those that are for another program";
 
 /// sqlx follows these.
-const FOLLOWED: &str = "application_name dbname host hostaddr options password port statement-cache-capacity user \
-    ssl-cert ssl-key sslcert sslkey";
+const FOLLOWED: &str =
+    "application_name dbname host hostaddr options password port statement-cache-capacity user";
 
 /// These choose no table and no security, in psql and in common ORMs.
 const HARMLESS: &str = "client_encoding connect_timeout connection_limit fallback_application_name load_balance_hosts pgbouncer \
@@ -21,23 +22,32 @@ const HARMLESS: &str = "client_encoding connect_timeout connection_limit fallbac
     pool_timeout socket_timeout statement_cache_size sslcompression sslnegotiation sslsni supa timezone TimeZone";
 
 /// psql follows these, and sqlx cannot.
-const UNSUPPORTED: &str = "channel_binding gssencmode gsslib krbsrvname passfile replication require_auth requirepeer requiressl service \
-    ssl ssl_max_protocol_version ssl_min_protocol_version sslcertmode sslcrl sslcrldir sslpassword";
+const UNSUPPORTED: &str = "channel_binding gssencmode gsslib krbsrvname passfile replication require_auth requirepeer service \
+    ssl_max_protocol_version ssl_min_protocol_version sslcertmode sslcrl sslcrldir sslpassword";
 
 fn is_in(list: &str, name: &str) -> bool {
     list.split(' ').any(|known| known == name)
 }
 
-/// What the URL says about TLS.
+/// These variables give the defaults of parameters.
+const VARIABLES: [(&str, &str); 3] = [
+    ("PGSSLMODE", "sslmode"),
+    ("PGSSLROOTCERT", "sslrootcert"),
+    ("PGCHANNELBINDING", "channel_binding"),
+];
+
+/// What sqlx does not get as it is written.
 #[derive(Default)]
-struct Tls {
+struct Demands {
     mode: Option<PgSslMode>,
     root: Option<String>,
+    needs_tls: bool,
     binds_channel: bool,
+    names_public: bool,
 }
 
-/// `rest` is the URL after `postgres:`.
-pub(super) fn options(rest: &str) -> Result<PgConnectOptions, String> {
+/// `rest` is the URL after `postgres:`. Also returns whether it names the schema `public`, which the caller has to check.
+pub(super) fn options(rest: &str) -> Result<(PgConnectOptions, bool), String> {
     let rest = rest.strip_prefix("//").ok_or(FORM)?;
     let (authority, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     // An unescaped `/`, `?` or `#` ends the login early. The rest of the password would appear in errors, as a host or a database.
@@ -46,12 +56,39 @@ pub(super) fn options(rest: &str) -> Result<PgConnectOptions, String> {
     }
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, mut followed) = without_empty_host(authority)?;
-    let mut tls = Tls::default();
+    let mut demands = Demands::default();
+    for (variable, name) in VARIABLES {
+        if let Some(value) = std::env::var(variable)
+            .ok()
+            .filter(|value| !value.is_empty())
+        {
+            demands
+                .read(name, &value)
+                .map_err(|fix| format!("{fix}, also in {variable}"))?;
+        }
+    }
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        if read(pair, &mut tls)? {
+        let (name, raw) = pair.split_once('=').unwrap_or((pair, ""));
+        let [name, value] = [name, raw].map(|text| percent_decode_str(text).decode_utf8_lossy());
+        if raw.split(['?', ';']).skip(1).any(|rest| rest.contains('=')) {
+            return Err("put `&` between its parameters".into());
+        }
+        if demands.read(&name, &value)? {
             followed.push(pair.to_owned());
         }
     }
+    let count = |start| {
+        followed
+            .iter()
+            .filter(|pair| pair.starts_with(start))
+            .count()
+    };
+    // psql takes the last of them, and sqlx all.
+    if count("options=") > usize::from(std::env::var_os("PGOPTIONS").is_none_or(|it| it.is_empty()))
+    {
+        return Err("give `options` only once, in the URL or in PGOPTIONS".into());
+    }
+    let names_address = count("hostaddr=") + count("host=") > count("host=/") + count("host=%2");
     // psql connects to this address even if a host follows it.
     followed.sort_by_key(|pair| pair.starts_with("hostaddr="));
     let url = format!("postgres://{authority}{path}?{}", followed.join("&"));
@@ -64,8 +101,14 @@ pub(super) fn options(rest: &str) -> Result<PgConnectOptions, String> {
     if names.iter().any(|name| name.contains([':', '&', '=', ' '])) {
         return Err(FORM.into());
     }
+    if names_address && options.get_socket().is_some() {
+        return Err(ONE_HOST.into());
+    }
     // A `PgBouncer` with its defaults refuses this setting.
-    tls.apply(options.extra_float_digits(None))
+    Ok((
+        demands.apply(options.extra_float_digits(None))?,
+        demands.names_public,
+    ))
 }
 
 /// sqlx refuses a login or a port next to an empty host. So they become parameters then.
@@ -89,79 +132,92 @@ fn without_empty_host(authority: &str) -> Result<(&str, Vec<String>), String> {
     Ok(("", given.map(pair).collect()))
 }
 
-/// Returns whether sqlx gets the parameter as it is.
-fn read(pair: &str, tls: &mut Tls) -> Result<bool, String> {
-    let (name, raw) = pair.split_once('=').ok_or(UNKNOWN)?;
-    let [name, value] = [name, raw].map(|text| percent_decode_str(text).decode_utf8_lossy());
-    let is_option = name == "options" || name.starts_with("options[") && name.ends_with(']');
-    if raw.contains('=') && !is_option && name != "password" {
-        return Err("put `&` between its parameters".into());
-    }
-    match (&*name, &*value) {
-        ("host" | "hostaddr" | "port", list) if list.contains(',') => return Err(ONE_HOST.into()),
-        (name, _) if is_option || is_in(FOLLOWED, name) => return Ok(true),
-        ("sslmode" | "ssl-mode", mode) => {
-            let modes =
-                "`sslmode` must be disable, allow, prefer, require, verify-ca or verify-full";
-            tls.mode = Some(mode.parse().or(Err(modes))?);
-        }
-        ("ssl", "true") | ("requiressl", "1") => {
-            tls.mode = tls
-                .mode
-                .filter(|mode| verifies(*mode))
-                .or(Some(PgSslMode::Require));
-        }
-        ("sslrootcert" | "ssl-root-cert" | "ssl-ca", root) => {
-            tls.root = (!root.is_empty()).then(|| root.into());
-        }
-        ("channel_binding", "require") => tls.binds_channel = true,
-        ("channel_binding" | "gssencmode", "disable" | "prefer")
-        | ("ssl", "false")
-        | ("requiressl", "0")
-        | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2")
-        | ("schema" | "currentSchema" | "search_path", "public") => {}
-        (name @ ("schema" | "currentSchema" | "search_path"), _) => {
-            return Err(format!(
-                "`{name}` has no effect; for the schema app, write options=-csearch_path%3Dapp"
-            ));
-        }
-        (name, _) if is_in(HARMLESS, name) => {}
-        (name, _) if is_in(UNSUPPORTED, name) => {
-            return Err(format!("lockctl cannot follow this `{name}`; remove it"));
-        }
-        _ => return Err(UNKNOWN.into()),
-    }
-    Ok(false)
-}
-
 fn verifies(mode: PgSslMode) -> bool {
     matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull)
 }
 
-impl Tls {
-    fn apply(self, mut options: PgConnectOptions) -> Result<PgConnectOptions, String> {
-        // The variable `PGSSLMODE` gives the default.
-        let mut mode = self.mode.unwrap_or(options.get_ssl_mode());
+fn encrypts(mode: PgSslMode) -> bool {
+    verifies(mode) || matches!(mode, PgSslMode::Require)
+}
+
+fn check_file(parameter: &str, file: &str) -> Result<(), String> {
+    let opened = std::fs::File::open(file).map(drop);
+    opened.map_err(|error| format!("the file of `{parameter}` cannot be read: {error}"))
+}
+
+impl Demands {
+    /// Returns whether sqlx gets the parameter as it is.
+    fn read(&mut self, name: &str, value: &str) -> Result<bool, String> {
+        let is_option = name.starts_with("options[") && name.ends_with(']');
+        match (name, value) {
+            ("host" | "hostaddr" | "port", list) if list.contains(',') => {
+                return Err(ONE_HOST.into());
+            }
+            _ if is_option || is_in(FOLLOWED, name) => return Ok(true),
+            ("sslcert" | "ssl-cert" | "sslkey" | "ssl-key", file) => {
+                return check_file(name, file).map(|()| true);
+            }
+            ("sslmode" | "ssl-mode", mode) => self.mode = Some(mode.parse().or(Err(MODES))?),
+            ("ssl" | "requiressl", "true" | "1") => self.needs_tls = true,
+            ("sslrootcert" | "ssl-root-cert" | "ssl-ca", root) => {
+                self.root = (!root.is_empty()).then(|| root.into());
+            }
+            ("channel_binding", "require" | "prefer" | "disable") => {
+                self.binds_channel = value == "require"
+            }
+            ("gssencmode", "disable" | "prefer")
+            | ("ssl" | "requiressl", "false" | "0")
+            | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2") => {}
+            ("ssl" | "requiressl", _) => {
+                return Err(format!("write `sslmode` in place of `{name}`"));
+            }
+            ("schema" | "currentSchema" | "search_path", "public") => self.names_public = true,
+            ("schema" | "currentSchema" | "search_path", _) => {
+                return Err(format!(
+                    "`{name}` has no effect; for the schema app, write options=-csearch_path%3Dapp"
+                ));
+            }
+            _ if is_in(HARMLESS, name) => {}
+            _ if is_in(UNSUPPORTED, name) => {
+                return Err(format!("lockctl cannot follow this `{name}`; remove it"));
+            }
+            _ => return Err(UNKNOWN.into()),
+        }
+        Ok(false)
+    }
+
+    fn apply(&self, mut options: PgConnectOptions) -> Result<PgConnectOptions, String> {
+        let mut mode = self.mode.unwrap_or_default();
+        if self.needs_tls && !encrypts(mode) {
+            mode = PgSslMode::Require;
+        }
         match self.root.as_deref() {
             Some("system") if matches!(self.mode, None | Some(PgSslMode::VerifyFull)) => {
-                mode = PgSslMode::VerifyFull;
+                // sqlx always trusts the authorities of the system. This replaces the file that it has read from the variable.
+                (mode, options) = (
+                    PgSslMode::VerifyFull,
+                    options.ssl_root_cert_from_pem(Vec::new()),
+                );
             }
             Some("system") => return Err("`sslrootcert=system` needs `sslmode=verify-full`".into()),
-            Some(file) if verifies(mode) || matches!(mode, PgSslMode::Require) => {
-                std::fs::File::open(file).map_err(|error| {
-                    format!("the file of `sslrootcert` cannot be read: {error}")
-                })?;
+            Some(file) if encrypts(mode) => {
+                // sqlx also accepts the text of a certificate.
+                options = if file.trim_start().starts_with("-----BEGIN") {
+                    options.ssl_root_cert_from_pem(file.into())
+                } else {
+                    check_file("sslrootcert", file)?;
+                    options.ssl_root_cert(file)
+                };
                 mode = if verifies(mode) {
                     mode
                 } else {
                     PgSslMode::VerifyCa
                 };
-                options = options.ssl_root_cert(file);
             }
             _ => {}
         }
         if self.binds_channel {
-            if !verifies(mode) && !matches!(mode, PgSslMode::Require) {
+            if !encrypts(mode) {
                 return Err(
                     "lockctl cannot follow `channel_binding`; add `sslmode=verify-full`".into(),
                 );

@@ -58,7 +58,7 @@ pub(crate) enum Change {
 }
 
 pub(crate) async fn check(settings: &Settings, format: Format) -> Result<(), Exit> {
-    let report = Tools::new(settings)?.check().await;
+    let report = Tools::new(settings).await?.check().await;
     format.print(&report.to_string(), &json::report(&report))?;
     Exit::unless(report.is_safe(), PROBLEMS)
 }
@@ -69,7 +69,7 @@ pub(crate) async fn list(
     limit: usize,
     format: Format,
 ) -> Result<(), Exit> {
-    let (locks, prefix) = (Tools::new(settings)?, settings.prefix());
+    let (locks, prefix) = (Tools::new(settings).await?, settings.prefix());
     if prefix.is_empty() && start.is_empty() {
         return Err(Exit::new(
             USAGE,
@@ -114,7 +114,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn inspect(settings: &Settings, key: &str, format: Format) -> Result<(), Exit> {
-    let tools = Tools::new(settings)?;
+    let tools = Tools::new(settings).await?;
     let lock = tools.inspect(key).await?;
     let output = Output::of(&lock, settings);
     format.print(&output.text, &output.value)?;
@@ -135,7 +135,7 @@ pub(crate) async fn change(
 ) -> Result<(), Exit> {
     let tools = match change {
         Change::Release { .. } => Tools::without_database(settings)?,
-        _ => Tools::new(settings)?,
+        _ => Tools::new(settings).await?,
     };
     // The holder is unknown afterwards.
     let lock = match change {

@@ -42,9 +42,13 @@ macro_rules! either {
 }
 
 impl Tools {
-    pub(super) fn new(settings: &Settings) -> Result<Self, Exit> {
+    pub(super) async fn new(settings: &Settings) -> Result<Self, Exit> {
+        let pool = match settings.database()? {
+            Some(url) => Some(pool(&url).await?),
+            None => None,
+        };
         Ok(Self {
-            pool: settings.database()?.as_deref().map(pool).transpose()?,
+            pool,
             ..Self::without_database(settings)?
         })
     }
@@ -99,7 +103,7 @@ impl Tools {
 
 /// No message has a part of the URL, because a wrong URL can have its password anywhere.
 #[cfg(feature = "database")]
-fn pool(url: &str) -> Result<Pool, Exit> {
+async fn pool(url: &str) -> Result<Pool, Exit> {
     use super::database_url::{FORM, options};
 
     fn lazy<DB: sqlx::Database>(
@@ -111,7 +115,10 @@ fn pool(url: &str) -> Result<Pool, Exit> {
     }
 
     let pool = match url.split_once(':') {
-        Some(("postgres" | "postgresql", rest)) => options(rest).map(lazy).map(Pool::Postgres),
+        Some(("postgres" | "postgresql", rest)) => match options(rest) {
+            Ok((options, true)) => in_public(lazy(options)).await.map(Pool::Postgres),
+            read => read.map(|(options, _)| Pool::Postgres(lazy(options))),
+        },
         Some(("sqlite", _)) => url.parse().map(lazy).map(Pool::Sqlite).or(Err(FORM.into())),
         _ => Err(FORM.into()),
     };
@@ -123,8 +130,22 @@ fn pool(url: &str) -> Result<Pool, Exit> {
     })
 }
 
+/// A pooler refuses a `search_path` at the start of a connection, so this only checks the one of the user. If the database does
+/// not answer, the command reports that.
+#[cfg(feature = "database")]
+async fn in_public(pool: sqlx::PgPool) -> Result<sqlx::PgPool, String> {
+    let other = sqlx::raw_sql(
+        "SELECT WHERE to_regclass('lock_claims_v1') IS DISTINCT FROM to_regclass('public.lock_claims_v1')",
+    );
+    match other.fetch_all(&pool).await {
+        Ok(rows) if !rows.is_empty() => Err("this user does not find the table of the schema public; write options=-csearch_path%3Dpublic".into()),
+        _ => Ok(pool),
+    }
+}
+
 #[cfg(not(feature = "database"))]
-fn pool(_: &str) -> Result<Pool, Exit> {
+#[expect(clippy::unused_async, reason = "the other one is async")]
+async fn pool(_: &str) -> Result<Pool, Exit> {
     let fix = "install lockctl with its feature `database`, or unset LOCK_DATABASE";
     Err(Exit::new(
         USAGE,

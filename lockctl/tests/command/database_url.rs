@@ -45,6 +45,12 @@ fn each_parameter_is_followed_or_refused() {
         ("channel_binding=require", 64, "`channel_binding`"),
         ("gssencmode=require", 64, "`gssencmode`"),
         ("sslcrl=hunter2", 64, "`sslcrl`"),
+        ("password=hunter2;sslmode=require", 64, "`&`"),
+        ("options=-cwork_mem%3D8MB?password=hunter2", 64, "`&`"),
+        ("options=a&options=b", 64, "only once"),
+        ("ssl=1", 69, "TLS"),
+        ("sslcert=/hunter2", 64, "`sslcert`"),
+        ("hostaddr=127.0.0.1", 64, "one host"),
         ("host=a,b", 64, "one host"),
         ("user=stranger", 69, "check the URL"),
     ] {
@@ -70,6 +76,14 @@ fn each_parameter_is_followed_or_refused() {
         64,
         "one host",
     );
+    postgres.query("CREATE USER app SUPERUSER");
+    assert_inspects(&site, &format!("{url}&user=app&schema=public"), 64, form);
+    for variable in ["PGSSLMODE=verify_full", "PGCHANNELBINDING=require"] {
+        site.assert(
+            &format!("{variable} lockctl --database '{url}' inspect k"),
+            64,
+        );
+    }
     let other_table = format!("lockctl --database '{url}&{form}app' clear-result paid --yes");
     site.assert(&other_table, 2);
 }
@@ -108,6 +122,13 @@ fn it_verifies_the_certificate_whenever_psql_does() {
             "certificate",
         );
     }
+    site.assert(
+        &format!(
+            "PGSSLROOTCERT={other} lockctl --database '{}' inspect k",
+            url("sslmode=require")
+        ),
+        69,
+    );
     assert_inspects(&site, &url("ssl=true"), 0, "in doubt");
     assert_inspects(
         &site,
