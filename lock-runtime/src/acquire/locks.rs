@@ -86,6 +86,12 @@ impl Asking for Locks<'_> {
         let mut error = match grants {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
+                if is_at_once {
+                    // Further retries need not take the later keys.
+                    acquirer
+                        .busy_keys
+                        .add(&options.first_key(), acquirer.quorum.runtime.now());
+                }
                 for turn in &self.turns {
                     turn.record_done(options.lookup_at(turn.key()), &record);
                 }

@@ -282,20 +282,21 @@ async fn a_lock_whose_ttl_is_over_when_the_answers_arrive_is_not_acquired() {
     fleet.assert_no_keys("k").await;
 }
 
-/// The library acquires several keys one after the other. The first one may expire before the last one is acquired.
+/// So many keys take two round trips. The first one may expire before the last one is acquired.
 #[tokio::test]
 async fn the_first_of_several_keys_determines_the_remaining_time() {
     let (fleet, locks) = delayed_fleet(Duration::from_millis(300)).await;
-    let acquire_both = |ttl| locks.lock_all(["a", "b"]).ttl(ttl).extend(false).acquire();
-    let acquired = acquire_both(Duration::from_millis(500)).await;
+    let keys = || (0..200).map(|key| format!("k{key}"));
+    let acquire_all = |ttl| locks.lock_all(keys()).ttl(ttl).extend(false).acquire();
+    let acquired = acquire_all(Duration::from_millis(500)).await;
     let error = acquired.expect_err("got an expired lock");
     assert!(error.to_string().contains("too late"), "{error}");
-    let lease = acquire_both(Duration::from_secs(30)).await;
+    let lease = acquire_all(Duration::from_secs(30)).await;
     let lease = lease.expect("acquire failed");
     let remaining = lease.remaining();
     assert!(remaining <= Duration::from_millis(29_400), "{remaining:?}");
     lease.release().await.expect("release failed");
-    fleet.assert_no_keys("[ab]").await;
+    fleet.assert_no_keys("k*").await;
 }
 
 /// The answer arrives in time. But another task blocks the thread until the lease has expired.

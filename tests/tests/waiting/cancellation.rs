@@ -241,7 +241,8 @@ fn a_dropped_runtime_leaves_nothing_behind() {
                 break;
             }
         }
-        let needs_time = operation.name.starts_with("wait for");
+        let needs_time =
+            operation.name.starts_with("wait for") || operation.name.ends_with("the last is busy");
         assert!(ended || needs_time, "{} did not end", operation.name);
     }
     assert!(!busy.is_lost(), "the rival has lost its lock");
