@@ -87,7 +87,7 @@ impl Asking for Locks<'_> {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
                 if is_at_once {
-                    // Further retries need not take the later keys.
+                    // Further retries do not have to take the later keys.
                     acquirer
                         .busy_keys
                         .add(&options.first_key(), acquirer.quorum.runtime.now());

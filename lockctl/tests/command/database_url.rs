@@ -138,6 +138,7 @@ fn it_verifies_the_certificate_whenever_psql_does() {
     );
     for parameters in [
         "sslrootcert=system",
+        "sslrootcert=system&ssl=true",
         "sslmode=verify-full&sslrootcert=system",
     ] {
         assert_inspects(&site, &url(parameters), 69, "certificate");
