@@ -84,6 +84,7 @@ labels! {
         /// A function has passed its point of no return, and has no result.
         InDoubt = "in_doubt",
         /// A result has replaced a mark that its function has neither written nor found.
+        #[cfg_attr(not(feature = "remember"), allow(dead_code, reason = "it is for results"))]
         ReplacedMark = "replaced_mark",
     }
 

@@ -163,7 +163,7 @@ impl Demands {
                 self.root = (!root.is_empty()).then(|| root.into());
             }
             ("channel_binding", "require" | "prefer" | "disable") => {
-                self.binds_channel = value == "require"
+                self.binds_channel = value == "require";
             }
             ("gssencmode", "disable" | "prefer")
             | ("ssl" | "requiressl", "false" | "0")
