@@ -8,38 +8,17 @@ use lock_runtime::transaction::create_table;
 
 use super::*;
 
+/// The connection loses its prepared statements, as if a pooler had chosen another one.
 async fn behind_a_pooler<D: Driver>() {
     let postgres = Postgres::start();
-    let pooler = postgres.pooler(2);
-    create_table(&D::pool(&postgres.url(), 1).await)
-        .await
-        .unwrap();
-    // The pooler takes its connections in turn, so it needs two.
-    let mut clients = [(); 2].map(|()| postgres.client());
-    let host = clients.each_mut().map(|client| {
-        client
-            .args(["--port", "6432", "--command", "SELECT pg_sleep(0.5)"])
-            .spawn()
-            .unwrap()
-    });
-    for mut client in host {
-        client.wait().unwrap();
-    }
-    let pool = D::pool(
-        &pooler.url.replace(
-            "localhost:6432/postgres?",
-            "localhost:5432/postgres?port=6432&",
-        ),
-        1,
-    )
-    .await;
-    let error = lock_tests::eventually_async(lock_tests::DEADLINE, "a call fails", || async {
+    let pool = D::pool(&postgres.url(), 1).await;
+    create_table(&pool).await.unwrap();
+    let call = |sql: &'static str| {
         let lock = LockManager::in_memory().lock("k").transaction(&pool);
-        lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
-            .await
-            .err()
-    });
-    let error = error.await.to_string();
+        lock.run(move |tx, _| D::execute(tx, sql.to_owned()))
+    };
+    call("SELECT 1").await.unwrap().unwrap();
+    let error = call("DEALLOCATE ALL").await.unwrap_err().to_string();
     assert!(
         error.contains("max_prepared_statements") && !error.contains("unprepared"),
         "{error}"
