@@ -29,8 +29,14 @@ async fn main() {
         }
         [action, url, key] if action == "job" => {
             let db = sqlx::PgPool::connect(url).await.expect("a database");
-            let job = locks.lock(key).ttl(MINUTE).cron("0 0 29 2 *").catch_up(Duration::MAX);
-            let ran = job.transaction(db).run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
+            let job = locks
+                .lock(key)
+                .ttl(MINUTE)
+                .cron("0 0 29 2 *")
+                .catch_up(Duration::MAX);
+            let ran = job
+                .transaction(db)
+                .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
             match ran.await {
                 Ok(_) => println!("runs"),
                 Err(LockError::AlreadyDone { .. }) => println!("skips"),
@@ -38,17 +44,17 @@ async fn main() {
             }
         }
         [action, keys @ ..] if action == "all" => {
-assert!(locks.ready().await);
-    println!("ready");
-    std::io::stdin().lines().next();
-    let lease = locks.lock_all(keys).ttl(MINUTE).acquire().await;
-    match &lease {
-        Ok(_) => println!("held"),
-        Err(error) if error.is_busy() => println!("busy"),
-        Err(error) => panic!("{error}"),
-    }
-    std::io::stdin().lines().next();
-}
+            assert!(locks.ready().await);
+            println!("ready");
+            std::io::stdin().lines().next();
+            let lease = locks.lock_all(keys).ttl(MINUTE).acquire().await;
+            match &lease {
+                Ok(_) => println!("held"),
+                Err(error) if error.is_busy() => println!("busy"),
+                Err(error) => panic!("{error}"),
+            }
+            std::io::stdin().lines().next();
+        }
         _ => panic!("wrong arguments: {arguments:?}"),
     }
     locks.shutdown(MINUTE).await;
