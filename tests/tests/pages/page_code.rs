@@ -6,11 +6,7 @@ use super::text::{anchor, pages, read, repository};
 const EXCERPTS: [(&str, &[&str]); 2] = [
     (
         "docs/payments.md",
-        &[
-            "examples/services/pay.rs",
-            "examples/services/payment.rs",
-            "examples/services/wallet.rs",
-        ],
+        &["examples/services/pay.rs", "examples/services/wallet.rs"],
     ),
     (
         "docs/transactions.md",
