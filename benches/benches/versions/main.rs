@@ -129,7 +129,7 @@ async fn measure() -> Result<(), Error> {
     println!(
         "\n| bytes of its future, and of a waiting call | the commit | this version |\n|---|---|---|"
     );
-    // Without an answer, no call can end while the bytes are counted.
+    // Redis is paused, so each call is still waiting when its bytes are counted.
     redis.pause();
     for ((call, old), (_, new)) in versions.0.bytes().into_iter().zip(versions.1.bytes()) {
         println!("| {call} | {old:?} | {new:?} |");
