@@ -17,6 +17,9 @@ use proc_macro::TokenStream;
 ///
 /// At startup, create a manager with `LockManager::from_env()` and pass a clone to `lock_runtime::install`.
 ///
+/// If the lock is lost, for example in a Redis outage, the function is cancelled at its next `.await` and returns
+/// `LockError::Lost`, so its work may be partly done.
+///
 /// # Examples
 ///
 /// ```

@@ -39,8 +39,8 @@
 //! | Run a job on a schedule | [`LockManager::repeat`] |
 //! | Run a consumer on one replica (leader election) | [`LockManager::lead`] |
 //! | Make a request safe to retry (an idempotency key) | `remember` in [`attribute`], and `docs/payments.md` |
-//! | Commit database work exactly once | [`transaction`] |
-//! | Call a payment provider at most once | [`Lease::point_of_no_return`] |
+//! | Commit database work serially, or once with `remember`, `cron` or `tick` | [`transaction`] |
+//! | Call a payment provider at most once | [`Lease::point_of_no_return`], with `remember` and `database` |
 //! | Shut down gracefully | [`LockManager::shutdown`] |
 //! | Test without Redis | [`LockManager::in_memory_all_due`], [`LockManager::unavailable`], [`LockManager::scope`] |
 //! | Check a Redis setup | [`LockManager::check`] |

@@ -175,8 +175,10 @@ impl Lease {
         self.0.options.schedule?.due()
     }
 
-    /// Ensures that the next step runs at most once per key. Call it just before a side effect that must not be
-    /// repeated.
+    /// Ensures that the next step runs at most once per key, for as long as its in-doubt marker or result is stored.
+    /// Call it just before a side effect that must not be repeated.
+    ///
+    /// **A marker on the nodes is lost with their data, so use `database` for payments.**
     ///
     /// A typical use is charging a card through a payment provider that does not deduplicate requests. For the duration
     /// of `remember`, only one call with this key gets `Ok`. From then until the function returns, losing a lock that
@@ -217,6 +219,7 @@ impl Lease {
     /// # #[cfg(not(feature = "remember"))] fn main() {}
     /// # #[cfg(feature = "remember")] #[tokio::main] async fn main() {
     /// # use lock_runtime::{LockError, LockManager, distributed_lock};
+    /// // A real payment also needs `database = db`, or it can charge twice after Redis loses data.
     /// #[distributed_lock(key = "pay:{key}", ttl = "8s", remember = "24h", lease = lease)]
     /// async fn pay(key: u64) -> std::io::Result<u64> {
     ///     lease.point_of_no_return().await?;
