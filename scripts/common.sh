@@ -24,4 +24,4 @@ features_of() {
 
 # The features of all tests. The drivers for ORMs are slow to compile, so only tests/orms has them.
 # shellcheck disable=SC2034
-test_features=(--features "lock-runtime/_server-tests,lock-runtime/axum,lock-runtime/cron,lock-runtime/metrics,lock-runtime/remember,lock-runtime/sqlx-08,lock-runtime/sqlx-09,lock-runtime/tls,lock-tests/drivers,lock-examples/metrics,lock-examples/payments,lock-examples/sqlite,lock-examples/tls")
+test_features=(--features "lock-runtime/_server-tests,lock-runtime/axum,lock-runtime/cron,lock-runtime/metrics,lock-runtime/remember,lock-runtime/sqlx-08,lock-runtime/sqlx-09,lock-runtime/tls,lock-tests/drivers,lock-examples/metrics,lock-examples/payments,lock-examples/sqlite,lock-examples/tls,lockctl/database,lockctl/tls")

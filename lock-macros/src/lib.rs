@@ -45,6 +45,8 @@ use proc_macro::TokenStream;
 /// | `every = "5m"`, `cron = "0 3 * * *"` | Makes the function a job that succeeds once per period or due time. `LockManager::repeat` schedules it. |
 /// | `remember = "24h"` | Makes the key an idempotency key: a retry gets the first call's result. |
 /// | `database = db, transaction = tx` | Runs the body in a transaction that commits under the lock. |
+// `lock-tests` compiles the example. A doctest here would build `lock-runtime` and its dependencies a second time.
+#[cfg(not(doctest))]
 #[doc(alias("mutex", "redlock", "synchronized"))]
 #[proc_macro_attribute]
 pub fn distributed_lock(arguments: TokenStream, item: TokenStream) -> TokenStream {

@@ -60,3 +60,16 @@ mod pages {
     #[doc = include_str!("../../docs/telemetry.md")]
     struct Telemetry;
 }
+
+/// The example in the docs of the attribute.
+///
+/// ```
+/// # use lock_runtime::{LockError, distributed_lock};
+/// #[distributed_lock(key = "order:{id}", ttl = "8s")]
+/// async fn update(id: u64) -> Result<(), LockError> {
+///     // No other replica is updating this order right now.
+///     Ok(())
+/// }
+/// ```
+#[cfg(doctest)]
+struct Attribute;

@@ -3,10 +3,6 @@
 mod attribute;
 mod bad_input;
 mod braces;
-mod conflicts;
 mod dropped_manager;
-mod extremes;
-mod functions;
 mod nesting;
 mod not_configured;
-mod runtimes;

@@ -16,8 +16,8 @@ const EXCERPTS: [(&str, &[&str]); 4] = [
     (
         "docs/transactions.md",
         &[
-            "tests/tests/transactions/recipes/withdraw.rs",
-            "tests/tests/transactions/recipes/fee.rs",
+            "tests/more/transactions/recipes/withdraw.rs",
+            "tests/more/transactions/recipes/fee.rs",
             "tests/orms/tests/orms/recipes.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],
@@ -53,6 +53,13 @@ fn the_rust_of_each_page_is_compiled() {
         }
     }
     assert!(count > 20, "only {count} blocks were found");
+}
+
+#[test]
+fn the_example_of_the_attribute_is_compiled() {
+    let docs = file("lock-macros/src/lib.rs");
+    let example = docs.split("```").nth(1).unwrap();
+    assert!(file("tests/src/lib.rs").contains(example), "{example}");
 }
 
 #[test]

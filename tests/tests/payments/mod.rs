@@ -1,17 +1,10 @@
 //! `on_cancel = finish` and `remember`: a payment survives a hang-up, and a retry gets the first answer.
 
 mod commands;
-mod example;
 mod finish;
-mod matrix;
 mod no_return;
 mod past_no_return;
-mod pressure;
-mod provider;
-mod recipes;
 mod remember;
-mod rush;
-mod service;
 mod stored;
 mod warnings;
 

@@ -2,7 +2,6 @@
 
 mod costs;
 mod exclusion;
-mod fault_matrix;
 mod fencing;
 mod foreign_values;
 mod full_memory;

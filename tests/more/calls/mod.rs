@@ -1,0 +1,6 @@
+//! Every shape of a guarded function, extreme settings, and other runtimes.
+
+mod conflicts;
+mod extremes;
+mod functions;
+mod runtimes;

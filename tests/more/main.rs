@@ -1,0 +1,17 @@
+//! The tests that plain `scripts/test` does not build: further drivers, operator tools, deployments and combinations.
+//!
+//! Run them with `scripts/test more`, or by name with `scripts/test WORD`.
+
+mod calls;
+mod chaos;
+mod checkout;
+mod deploy;
+mod examples;
+mod judge;
+mod operators;
+mod payments;
+mod quorum;
+mod released;
+mod servers;
+mod transactions;
+mod waiting;
