@@ -202,7 +202,8 @@ impl Lease {
     ///
     /// - [`LockError::InDoubt`] if an earlier call passed this point. That call may still be running.
     /// - [`LockError::NoQuorum`] or [`LockError::DatabaseDown`] if the marker was not confirmed. It is withdrawn, so
-    ///   that a retry can pass.
+    ///   that a retry can pass. A retry that arrives before the withdrawal, for example just as a node reconnects,
+    ///   gets `InDoubt`.
     /// - [`LockError::Lost`] if the lock was lost first. The marker is withdrawn in this case too.
     /// - [`LockError::Busy`] if another call has since stored its result in the database. A retry gets that result.
     /// - [`LockError::Conflict`] if the marker in the database belongs to a different `request`.

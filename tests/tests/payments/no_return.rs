@@ -2,7 +2,7 @@
 
 use super::{HOUR, TTL};
 use lock_runtime::{LockError, LockManager, distributed_lock};
-use lock_tests::{DEADLINE, Fleet, Mode, eventually, logs};
+use lock_tests::{DEADLINE, Fleet, Mode, eventually, eventually_async, logs};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -112,6 +112,12 @@ async fn a_mark_is_taken_back_after_an_outage_that_is_longer_than_the_ttl() {
     tokio::time::sleep(SHORT + SHORT / 3).await;
     assert_eq!(fleet.nodes_with(MARK), 2);
     set(&fleet, Mode::Pass);
+    // The retry sends the withdrawal before its own marker. A node that reconnects between the two gets only the marker.
+    eventually_async(DEADLINE, "all nodes are connected again", || async {
+        let inspection = locks.inspect("k").await.unwrap();
+        inspection.nodes.iter().all(|node| node.error.is_none())
+    })
+    .await;
     let retry = lock().run(|lease| async move { lease.point_of_no_return().await });
     retry.await.unwrap().expect("there is no doubt");
 }

@@ -104,13 +104,12 @@ async fn calls_for_a_busy_key_take_their_later_keys_only_once() {
     let mut tokens = std::collections::BTreeSet::new();
     for millis in [0, 600, 0, 0] {
         let both = locks.lock_all(["a", "z"]).ttl(TTL).fenced(true);
-        assert!(
-            both.wait(Duration::from_millis(millis))
-                .acquire()
-                .await
-                .unwrap_err()
-                .is_busy()
-        );
+        let mut both = pin!(both.wait(Duration::from_millis(millis)).acquire());
+        // If the response for `a` arrived during the first poll, the call would never request `z`.
+        server.pause();
+        assert!(poll!(&mut both).is_pending());
+        server.resume();
+        assert!(both.await.unwrap_err().is_busy());
         tokens.extend(server.get("{z}:fence"));
     }
     assert_eq!(tokens.len(), 1, "{tokens:?}");

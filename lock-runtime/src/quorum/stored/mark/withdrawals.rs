@@ -91,6 +91,8 @@ impl Withdrawals {
     }
 
     /// Sends the waiting requests of this key. Otherwise a retry would find an old mark of this process.
+    ///
+    /// A node that is reconnecting can miss them and still get the retry's mark. That retry fails with `InDoubt`, which is safe.
     pub(super) fn send_now(&self, quorum: &Quorum, key: &LockKey) {
         let hash = key.digest();
         for (node, queue) in self.0.iter().enumerate() {
