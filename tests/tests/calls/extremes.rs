@@ -142,8 +142,7 @@ async fn a_call_waits_for_a_busy_lock_exactly_as_long_as_requested() {
 #[tokio::test]
 async fn extreme_durations_work_or_are_errors_on_a_server() {
     let fleet = Fleet::start(1);
-    let locks = fleet.manager();
-    lock_tests::ready(&locks).await;
+    let locks = fleet.patient_manager().await;
     let default = Durations {
         ttl: TTL,
         wait: None,
@@ -301,8 +300,7 @@ async fn a_lock_is_kept_even_for_the_last_microseconds_of_hold_at_least() {
 #[tokio::test]
 async fn a_release_at_the_end_of_hold_at_least_frees_the_lock() {
     let fleet = Fleet::start(3);
-    let locks = fleet.manager();
-    lock_tests::ready(&locks).await;
+    let locks = fleet.patient_manager().await;
     for micros in (0..4_000).step_by(20) {
         let hold_at_least = Duration::from_micros(micros);
         let request = locks

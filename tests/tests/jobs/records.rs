@@ -158,7 +158,7 @@ async fn without_a_majority_no_run_is_cleared() {
 #[tokio::test]
 async fn a_time_in_the_future_is_no_tick() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let now = SystemTime::now();
     let error = run(&locks, now + HOUR).await.expect_err("the future");
     assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
@@ -178,7 +178,7 @@ async fn check_reports_jobs_on_a_node_that_writes_nothing_to_disk() {
         server().append_only("everysec"),
         server(),
     ]);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let severity = async || {
         let report = locks.check().await;
         let mut findings = report.findings.iter();
@@ -196,7 +196,7 @@ async fn check_reports_jobs_on_a_node_that_writes_nothing_to_disk() {
 #[tokio::test]
 async fn the_last_run_of_a_running_job_is_not_cleared() {
     let fleet = Fleet::start(3);
-    let (locks, operator) = (fleet.ready_manager().await, fleet.ready_manager().await);
+    let (locks, operator) = (fleet.patient_manager().await, fleet.patient_manager().await);
     run(&locks, 1).await.expect("a new tick");
     let job = locks.lock("job").ttl(TTL).tick(2);
     let running = job.run(|_| async { operator.clear_last_run("job").await });
@@ -209,7 +209,7 @@ async fn the_last_run_of_a_running_job_is_not_cleared() {
 async fn a_job_continues_after_the_clock_of_its_server_was_set_back() {
     let clock = WallClock::new();
     let fleet = Fleet::of([RedisServer::options().clock(&clock)]);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let job = || locks.lock("job").ttl(TTL).every(HOUR).run(|_| async {});
     job().await.expect("a new period");
     assert_done(job().await);
@@ -222,7 +222,7 @@ async fn a_job_continues_after_the_clock_of_its_server_was_set_back() {
 #[tokio::test]
 async fn a_tick_in_the_future_is_refused_at_once_even_with_wait() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let tick = SystemTime::now() + HOUR;
     let job = locks.lock("job").ttl(TTL).wait_forever().tick(tick);
     let error = job.run(|_| async {}).await.expect_err("the future");
@@ -249,7 +249,7 @@ async fn one_slow_clock_and_one_node_that_is_down_are_an_outage() {
 #[tokio::test]
 async fn a_caller_that_skips_repairs_a_missing_record() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     run(&locks, 1).await.expect("a new tick");
     let has_record = || fleet.nodes_with("{job}:lock-record");
     eventually(DEADLINE, "all nodes have the record", || has_record() == 3).await;

@@ -97,8 +97,7 @@ async fn events_of_call(
 #[tokio::test]
 async fn the_lock_is_released_last_however_the_function_ends() {
     let fleet = Arc::new(Fleet::start(1));
-    let locks = fleet.manager();
-    lock_tests::ready(&locks).await;
+    let locks = fleet.patient_manager().await;
     let expected = [
         "function (held)",
         "local (held)",
@@ -141,8 +140,7 @@ async fn a_busy_lock_drops_the_parameters_and_never_starts_the_function() {
 #[tokio::test]
 async fn a_guarded_function_leaves_no_keys_on_five_nodes() {
     let fleet = Fleet::start(5);
-    let locks = fleet.manager();
-    lock_tests::ready(&locks).await;
+    let locks = fleet.patient_manager().await;
     let events = Events::default();
     let returned = call(&locks, &events, async || Ok(())).await;
     returned.expect("acquire failed");

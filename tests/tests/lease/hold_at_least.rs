@@ -141,7 +141,7 @@ async fn servers_keep_the_lock_for_hold_at_least() {
 #[tokio::test]
 async fn servers_release_the_lock_at_once_if_hold_at_least_is_below_a_millisecond() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     for hold in [Duration::ZERO, Duration::from_nanos(1)] {
         let request = locks.lock("k").ttl(TTL).hold_at_least(hold);
         request.run(|_| async {}).await.expect("acquire failed");

@@ -147,8 +147,10 @@ async fn the_function_stops_if_a_majority_is_unreachable_for_too_long() {
     let returned = request.run(|lease| async move {
         set_all(majority, &Mode::Blackhole);
         loop {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            assert!(!lease.is_lost(), "the function runs without its lock");
+            // A lease can expire during a poll. But if it expires during the sleep, no poll may follow.
+            let (remaining, pause) = (lease.remaining(), Duration::from_millis(10));
+            tokio::time::sleep(pause).await;
+            assert!(remaining >= pause, "the function runs without its lock");
             steps.fetch_add(1, Ordering::SeqCst);
         }
     });

@@ -105,7 +105,6 @@ async fn free_locks_soon_cost_no_more_than_before_a_busy_call() {
 /// Runs a job, and skips it while the last node is paused. Returns how many scripts that node got for the skip.
 async fn scripts_of_a_late_node(has_record: bool) -> u64 {
     let fleet = Fleet::start(3);
-    fleet.bootstrap().await;
     let locks = fleet.patient_manager().await;
     let late = &fleet.servers()[2];
     let job = || locks.lock("job").ttl(TTL).tick(1_u64).run(|_| async {});

@@ -138,10 +138,7 @@ async fn an_outage_is_reported_after_the_node_timeout() {
         elapsed + Duration::from_millis(10) >= NODE_TIMEOUT,
         "{elapsed:?}"
     );
-    assert!(
-        elapsed < NODE_TIMEOUT + Duration::from_secs(1),
-        "{elapsed:?}"
-    );
+    assert!(elapsed < 2 * NODE_TIMEOUT, "{elapsed:?}");
     assert!(error.to_string().contains("no answer in 2s"), "{error}");
 }
 

@@ -22,7 +22,7 @@ fn request(locks: &LockManager) -> LockRequest {
 #[tokio::test]
 async fn after_a_release() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     for _ in 0..50 {
         let lease = request(&locks).acquire().await.expect("free");
         assert!(fleet.nodes_with("k") >= 3);
@@ -36,7 +36,7 @@ async fn after_a_release() {
 #[tokio::test]
 async fn after_a_lease_is_dropped() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     drop(request(&locks).acquire().await.expect("free"));
     fleet.assert_no_keys("*").await;
 }
@@ -46,7 +46,7 @@ fn after_a_lease_is_dropped_outside_a_runtime() {
     let fleet = Fleet::start(5);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let lease = runtime.block_on(async {
-        let locks = fleet.ready_manager().await;
+        let locks = fleet.patient_manager().await;
         request(&locks).acquire().await.expect("free")
     });
     drop(runtime);
@@ -60,7 +60,7 @@ fn after_the_runtime_of_a_holder_is_dropped() {
     let fleet = Fleet::start(5);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let locks = runtime.block_on(async {
-        let locks = fleet.ready_manager().await;
+        let locks = fleet.patient_manager().await;
         let lease = request(&locks).acquire().await.expect("free");
         tokio::spawn(async move {
             std::future::pending::<()>().await;
@@ -87,7 +87,7 @@ fn after_the_runtime_of_a_holder_is_dropped() {
 #[tokio::test]
 async fn after_a_function_returns_fails_or_panics() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
 
     let value = request(&locks).run(|_| async { 7 }).await.expect("free");
     assert_eq!(value, 7);
@@ -106,7 +106,7 @@ async fn after_a_function_returns_fails_or_panics() {
 #[tokio::test]
 async fn after_a_function_returns_its_lease() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let kept = request(&locks)
         .run(|lease| async { lease })
         .await
@@ -144,7 +144,7 @@ async fn drop_after_each_poll<T>(fleet: &Fleet, least: usize, call: impl AsyncFn
 #[tokio::test]
 async fn after_an_acquire_is_dropped_at_any_await() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     drop_after_each_poll(&fleet, 2, async || {
         let lease = request(&locks).wait(DEADLINE).acquire().await;
         lease.expect("acquired").release().await.expect("released");
@@ -155,7 +155,7 @@ async fn after_an_acquire_is_dropped_at_any_await() {
 #[tokio::test]
 async fn after_a_guarded_call_is_dropped_at_any_await() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     drop_after_each_poll(&fleet, 3, async || {
         let body = |_| tokio::task::yield_now();
         request(&locks)
@@ -170,7 +170,7 @@ async fn after_a_guarded_call_is_dropped_at_any_await() {
 #[tokio::test]
 async fn after_a_call_with_several_keys_is_dropped_at_any_await() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     drop_after_each_poll(&fleet, 2, async || {
         let request = locks.lock_all(["k1", "k2", "k3"]).ttl(TTL).wait(DEADLINE);
         let lease = request.acquire().await.expect("acquired");
@@ -183,7 +183,7 @@ async fn after_a_call_with_several_keys_is_dropped_at_any_await() {
 #[tokio::test]
 async fn after_an_acquire_with_hold_at_least_is_dropped() {
     let fleet = Fleet::start(3);
-    for locks in [fleet.ready_manager().await, LockManager::in_memory()] {
+    for locks in [fleet.patient_manager().await, LockManager::in_memory()] {
         for polls in 0..3 {
             let acquire = request(&locks).hold_at_least(TTL).acquire();
             if dropped_after(polls, acquire).await.is_some() {
@@ -199,7 +199,7 @@ async fn after_an_acquire_with_hold_at_least_is_dropped() {
 #[tokio::test]
 async fn after_a_function_panics_or_is_dropped_while_another_task_has_its_lease() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let (sender, mut leases) = tokio::sync::mpsc::unbounded_channel();
     let second_sender = sender.clone();
     let panicking = request(&locks).run(|lease| async move {
@@ -227,7 +227,7 @@ async fn after_a_function_panics_or_is_dropped_while_another_task_has_its_lease(
 #[tokio::test]
 async fn after_a_waiting_call_is_dropped() {
     let fleet = Fleet::start(5);
-    let (ours, theirs) = (fleet.ready_manager().await, fleet.ready_manager().await);
+    let (ours, theirs) = (fleet.patient_manager().await, fleet.patient_manager().await);
     let lease = request(&ours).acquire().await.expect("free");
     for polls in 1..4 {
         let waiting = dropped_after(polls, request(&theirs).wait_forever().acquire());
@@ -246,7 +246,7 @@ async fn after_a_waiting_call_is_dropped() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_thousand_calls_that_are_dropped_at_random() {
     let fleet = Fleet::start(5);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let dropped = Arc::new(AtomicUsize::new(0));
     let mut running = tokio::task::JoinSet::new();
     for task in 0..20_u64 {
@@ -376,7 +376,7 @@ async fn after_a_release_that_one_node_misses() {
 #[tokio::test]
 async fn after_the_servers_lose_their_scripts() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     for _ in 0..2 {
         for server in fleet.servers() {
             let _: String = server.command(&["SCRIPT", "FLUSH"]);
@@ -412,8 +412,12 @@ async fn after_the_servers_lose_their_scripts() {
 #[tokio::test]
 async fn after_an_acquire_of_a_busy_lock() {
     let fleet = Fleet::start(5);
-    let (ours, theirs) = (fleet.ready_manager().await, fleet.ready_manager().await);
+    let (ours, theirs) = (fleet.patient_manager().await, fleet.patient_manager().await);
     let lease = request(&ours).acquire().await.expect("free");
+    eventually(DEADLINE, "all nodes have the key", || {
+        fleet.nodes_with("k") == 5
+    })
+    .await;
     let before = fleet.values("k");
     for _ in 0..20 {
         let error = request(&theirs).acquire().await.expect_err("held");

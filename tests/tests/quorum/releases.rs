@@ -16,9 +16,9 @@ fn request(locks: &LockManager) -> LockRequest {
 #[tokio::test]
 async fn an_expired_holder_does_not_release_the_lock_of_the_next_one() {
     let fleet = Fleet::start(5);
-    let (ours, theirs) = (fleet.ready_manager().await, fleet.ready_manager().await);
+    let (ours, theirs) = (fleet.patient_manager().await, fleet.patient_manager().await);
     let expired = ours.lock("k").ttl(Duration::from_millis(100)).extend(false);
-    let expired = expired.acquire().await.expect("free");
+    let expired = expired.wait(DEADLINE).acquire().await.expect("free");
     let next = request(&theirs).wait(DEADLINE).acquire().await;
     let next = next.expect("the first lease has expired");
     assert!(expired.is_lost());
@@ -76,7 +76,7 @@ async fn a_release_fails_if_the_lock_was_overwritten_or_no_node_answers() {
 async fn a_release_that_is_sent_again_does_not_release_a_newer_lock() {
     let fleet = Fleet::start(3);
     fleet.bootstrap().await;
-    let (ours, theirs) = (fleet.ready_manager().await, fleet.ready_manager().await);
+    let (ours, theirs) = (fleet.patient_manager().await, fleet.patient_manager().await);
     let is_held = AtomicBool::new(false);
     let hold = async |locks: &LockManager, fenced: bool| {
         let request = request(locks).wait(DEADLINE).fenced(fenced);

@@ -76,8 +76,7 @@ async fn one_of_two_clients_wins_if_they_reach_different_nodes() {
     let direct = fleet.servers().iter().map(RedisServer::url);
     let theirs = direct.fold(patient_builder(), LockManagerBuilder::node);
     let theirs = theirs.build().unwrap();
-    let ours = fleet.manager();
-    ready(&ours).await;
+    let ours = fleet.patient_manager().await;
     ready(&theirs).await;
     fleet.proxies()[0].set(Mode::Refuse);
     for round in 0..50 {

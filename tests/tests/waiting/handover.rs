@@ -416,6 +416,8 @@ async fn the_next_request_arrives_after_the_release() {
     work.join_all().await;
     eventually(DEADLINE, "no key is left", || fleet.nodes_with("k") == 0).await;
     assert_eq!(locks.stats().handed_over, 0);
+    // A node without the key may still be behind. The shutdown waits for the responses of all nodes.
+    locks.shutdown(DEADLINE).await;
     for server in fleet.servers() {
         // One more `SET` may store that the server has a vote.
         let sets = server.command_stats()["set"];

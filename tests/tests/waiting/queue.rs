@@ -318,7 +318,7 @@ async fn long_functions_run_in_order() {
     for task in 0..5 {
         let request = locks.lock("k").ttl(TTL).wait(DEADLINE);
         let (recorder, started) = (recorder.clone(), Arc::clone(&started));
-        work.spawn(async move {
+        let mut call = Box::pin(async move {
             let run = request.run(|_| async {
                 let _entry = recorder.enter("k", "task");
                 assert_eq!(started.fetch_add(1, Ordering::SeqCst), task);
@@ -326,8 +326,9 @@ async fn long_functions_run_in_order() {
             });
             run.await.expect("acquired");
         });
-        // This task must be in the queue before the next one.
-        tokio::time::sleep(Duration::from_millis(30)).await;
+        // The first poll puts this call into the queue, before the next one.
+        assert!(futures_util::poll!(&mut call).is_pending());
+        work.spawn(call);
     }
     drop(first);
     work.join_all().await;

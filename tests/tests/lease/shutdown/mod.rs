@@ -60,7 +60,7 @@ async fn wait_until_on_all_nodes(fleet: &Fleet) {
 #[tokio::test]
 async fn after_a_shutdown_every_request_is_rejected() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let report = locks.shutdown(HOUR).await;
     assert_eq!((report.stopped, report.left), (0, 0));
 
@@ -103,17 +103,21 @@ async fn a_function_with_on_busy_skip_does_not_run_after_a_shutdown() {
 #[tokio::test]
 async fn waiting_requests_fail_at_once() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
-    let other_manager = fleet.manager();
+    let locks = fleet.patient_manager().await;
+    let other_manager = fleet.patient_manager().await;
     let held = request(&other_manager, "k").acquire().await;
     let held = held.expect("acquire failed");
+    wait_until_on_all_nodes(&fleet).await;
     let waiting = [
         request(&locks, "k").wait(HOUR),
         request(&locks, "k").wait_forever(),
         locks.lock_all(["a", "k"]).ttl(TTL).wait_forever(),
     ]
     .map(|request| tokio::spawn(request.acquire()));
-    wait_until_on_all_nodes(&fleet).await;
+    eventually(DEADLINE, "a request waits", || {
+        fleet.nodes_with_waiters() > 0
+    })
+    .await;
     let report = locks.shutdown(HOUR).await;
     assert_eq!((report.stopped, report.left), (0, 0));
     for request in waiting {
@@ -163,7 +167,7 @@ async fn a_request_with_a_split_vote_sends_nothing_after_the_shutdown() {
 #[tokio::test]
 async fn the_shutdown_ends_when_the_last_function_returns() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let (finish, finished) = oneshot::channel();
     let call = start(request(&locks, "k"), |lease| async move {
         finished.await.expect("the test has ended");
@@ -211,7 +215,7 @@ impl Drop for CountNodesOnDrop {
 #[tokio::test]
 async fn a_function_that_does_not_end_in_time_is_stopped_before_its_lock_is_released() {
     let fleet = Arc::new(Fleet::start(5));
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let nodes = Arc::new(AtomicUsize::new(0));
     let count_nodes = CountNodesOnDrop {
         fleet: Arc::clone(&fleet),
@@ -246,7 +250,7 @@ async fn a_function_that_does_not_end_in_time_is_stopped_before_its_lock_is_rele
 #[tokio::test]
 async fn a_lease_without_a_function_is_lost_and_released() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let renewed = request(&locks, "k").acquire().await;
     let renewed = renewed.expect("acquire failed");
     let fixed = request(&locks, "fixed").extend(false).acquire().await;
@@ -359,7 +363,7 @@ async fn a_function_with_on_lost_continue_keeps_its_lock_until_it_ends() {
 #[tokio::test]
 async fn a_lock_with_hold_at_least_stays_after_the_shutdown() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let request = request(&locks, "k").hold_at_least(Duration::from_secs(50));
     request.run(|_| async {}).await.expect("acquire failed");
     let report = locks.shutdown(HOUR).await;
@@ -373,7 +377,7 @@ async fn a_lock_with_hold_at_least_stays_after_the_shutdown() {
 #[tokio::test]
 async fn a_cancelled_shutdown_stops_no_function_and_can_be_repeated() {
     let fleet = Fleet::start(3);
-    let locks = fleet.ready_manager().await;
+    let locks = fleet.patient_manager().await;
     let call = start_endless(&locks, "k").await;
     for polls in 0..=1 {
         dropped_after(polls, locks.shutdown(HOUR)).await;
