@@ -7,6 +7,7 @@ mod chaos;
 mod checkout;
 mod deploy;
 mod examples;
+mod jobs;
 mod judge;
 mod operators;
 mod payments;

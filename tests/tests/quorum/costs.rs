@@ -1,9 +1,12 @@
 //! What a call costs, in allocations, commands and round trips. The times are in the benchmarks.
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
-use lock_tests::allocator::{allocations, live_bytes};
+use lock_tests::allocator::{Counted, allocations, live_bytes};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually};
 use std::time::Duration;
+
+#[global_allocator]
+static HEAP: Counted = Counted;
 
 const TTL: Duration = Duration::from_secs(60);
 

@@ -1,7 +1,5 @@
 //! The recipes for jobs, as `docs/cron.md` prints them. Only the empty function at their end is replaced.
 
-mod billing;
-
 #[test]
 fn the_page_prints_these_recipes() {
     let page = include_str!("../../../../docs/cron.md");
@@ -11,7 +9,7 @@ fn the_page_prints_these_recipes() {
         include_str!("exclusive.rs"),
         include_str!("leader.rs"),
         include_str!("month.rs"),
-        include_str!("tenants.rs"),
+        include_str!("../../../more/jobs/recipes/tenants.rs"),
     ] {
         assert!(page.contains(recipe), "{recipe}");
     }

@@ -42,7 +42,7 @@ async fn write_invoice(
         2 if is_broken => {
             tokio::time::pause();
             let _until_stopped = FastForward;
-            tokio::time::sleep(crate::jobs::pods::HOUR).await;
+            tokio::time::sleep(Duration::from_secs(3600)).await;
             Ok(())
         }
         4 if is_broken => anyhow::bail!("no address"),
@@ -54,7 +54,7 @@ async fn write_invoice(
 async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
     let postgres = five_tenants();
     let db = PgPool::connect(&postgres.url()).await.unwrap();
-    let locks = LockManager::in_memory_at(crate::jobs::pods::time("01 03:00"));
+    let locks = LockManager::in_memory_at(UNIX_EPOCH + Duration::from_secs(DUE));
     let run = |is_broken| IS_BROKEN.scope(is_broken, locks.scope(bill_all(db.clone())));
     let error = run(true).await.unwrap_err();
     assert!(error.to_string().contains("max_hold"), "{error}");

@@ -1,0 +1,5 @@
+//! The job recipes that need a database and real processes.
+
+mod recipes {
+    mod billing;
+}
