@@ -1,6 +1,6 @@
 //! The card provider of `examples/services/provider.rs`. It only detects the repeats of a charge with a key.
 //!
-//! It also answers the single line that the services of the last release send.
+//! It also answers the single line that the services of 312bd0e send.
 
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

@@ -178,7 +178,7 @@ impl Peer {
     }
 }
 
-/// A command that runs an example of this workspace. A build of the tests builds the examples too.
+/// A command that runs an example of this workspace. A build of all tests builds the examples too.
 pub fn example(name: &str) -> Command {
     built(&["examples", name])
 }
