@@ -269,7 +269,9 @@ impl<'a> Locks<'a> {
         let deadline = self.caller.deadline();
         let watching = async {
             let asked = quorum.runtime.now();
-            let watched = watch.start(quorum, key, had_votes).await;
+            let watched = watch
+                .start(quorum, key, had_votes, self.caller.options.is_job())
+                .await;
             let (holders, options) = (&self.caller.acquirer.holders, self.caller.options);
             if let Ok(holder) = watched
                 && options.is_job()

@@ -5,6 +5,7 @@
 
 mod at_once;
 mod busy_keys;
+mod crowd;
 mod holders;
 mod in_turn;
 mod locks;

@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::time::{Instant, sleep};
 
-use super::release_watch::{ReleaseWatch, new_waiter};
+use super::crowd::Crowd;
+use super::release_watch::ReleaseWatch;
 use super::wait::{Asking, Attempted, until_held};
 use super::{WaitingCaller, long_wait, new_queue};
 use crate::error::LockError;
@@ -20,6 +21,9 @@ use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, Vacancies};
 
 /// How often other processes may take a free permit first, before the lock counts as busy.
 const MOST_RACES: usize = 32;
+
+/// After so many lost races, a call asks all nodes, because the first one may disagree with the majority.
+const MAX_ONE_NODE_RACES: usize = 3;
 
 /// The pauses in milliseconds before further surveys, if a permit is taken on too few nodes. Its key may be about to go.
 const DOUBTS: [u64; 3] = [1, 4, 16];
@@ -51,7 +55,8 @@ impl WaitingCaller<'_> {
                 first: Some(first),
                 may_leave: true,
                 waiter: None,
-                is_next: true,
+                own_release_delay: Some(Duration::ZERO),
+                strategy: Strategy::AllAtOnce,
                 last: None,
             };
             Box::pin(until_held(self, search, count)).await
@@ -95,8 +100,10 @@ struct Search<'a> {
     may_leave: bool,
     /// Set when it has found all permits taken.
     waiter: Option<WaiterId>,
-    /// No other process has waited longer.
-    is_next: bool,
+    /// When it reacts to a release by this process. `None`: it leaves the permit to processes that have waited longer.
+    own_release_delay: Option<Duration>,
+    /// With `FirstNodeFirst`, a survey asks only one node, so it does not prove that all permits are taken.
+    strategy: Strategy,
     /// The last survey, if it found no permit.
     last: Option<Vacancies>,
 }
@@ -123,7 +130,13 @@ impl Asking for Search<'_> {
         }
         let began = Instant::now();
         *count = count.saturating_add(1);
-        let error = match self.search().await {
+        let needs_proof = is_last || self.first.as_ref().is_some_and(Turn::needs_answer);
+        self.strategy = if watch.others_ask && !needs_proof {
+            Strategy::FirstNodeFirst
+        } else {
+            Strategy::AllAtOnce
+        };
+        let error = match self.search(&mut watch.crowd).await {
             Ok(held) => return Ok(Attempted::Held(held)),
             Err(error) => error,
         };
@@ -138,17 +151,22 @@ impl Asking for Search<'_> {
         if let Some(held) = self.take_offer() {
             return Ok(Attempted::Held(held));
         }
-        first.record_failure(&error);
+        let quorum = &self.caller.acquirer.quorum;
+        if self.strategy == Strategy::AllAtOnce || quorum.majority() == 1 {
+            first.record_failure(&error);
+        }
         if !is_last && error.is_busy() && self.waiter.is_none() {
             // The next survey makes the nodes report changes.
-            self.waiter = Some(new_waiter());
+            self.waiter = Some(quorum.new_waiter());
+            watch.others_ask = true;
             return Ok(Attempted::Again);
         }
-        let (head_start, each) = if self.is_next {
-            (Duration::ZERO, SURVEY_PAUSE.0)
-        } else {
+        let (head_start, each) = if watch.crowd.has_older_waiter {
             (AFTER_THE_NEXT, SURVEY_PAUSE.1)
+        } else {
+            (Duration::ZERO, SURVEY_PAUSE.0)
         };
+        self.own_release_delay = watch.crowd.polls_until().is_none().then_some(head_start);
         watch.watch_permits(
             self.last.take(),
             head_start,
@@ -157,14 +175,17 @@ impl Asking for Search<'_> {
         Ok(Attempted::Failed(error))
     }
 
-    async fn local_change(&self, is_watched: bool) {
-        let offered = pin!(self.set.offered.notified());
-        // If the nodes report releases, this process learns of its own ones together with the others.
-        if is_watched {
-            offered.await;
-        } else {
-            select(pin!(self.set.released.notified()), offered).await;
-        }
+    /// Because of `NOLOOP`, Redis does not notify a process of its own releases. They get the same delay as a notification.
+    async fn local_change(&self) {
+        let released = pin!(async {
+            self.set.released.notified().await;
+            match self.own_release_delay {
+                Some(Duration::ZERO) => {}
+                Some(delay) => sleep(delay).await,
+                None => std::future::pending().await,
+            }
+        });
+        select(released, pin!(self.set.offered.notified())).await;
     }
 }
 
@@ -179,7 +200,7 @@ impl Search<'_> {
         Some(held)
     }
 
-    async fn search(&mut self) -> Result<Held, LockError> {
+    async fn search(&mut self, crowd: &mut Crowd) -> Result<Held, LockError> {
         let (quorum, key) = (
             &self.caller.acquirer.quorum,
             self.caller.options.first_key(),
@@ -197,7 +218,14 @@ impl Search<'_> {
                 self.first
                     .take_if(|_| self.may_leave && self.set.has_plenty());
                 wanted.permit = Some(self.keys.key(permit.index()));
-                let error = match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+                // In a small fleet, the oldest waiter has a head start, so it saves the round trip to the first node.
+                let has_rivals = crowd.is_crowded || crowd.has_older_waiter;
+                let strategy = if has_rivals {
+                    self.strategy
+                } else {
+                    Strategy::AllAtOnce
+                };
+                let error = match quorum.acquire(&wanted, strategy).await {
                     Ok(grant) => return Ok((self.set.hold(permit), grant)),
                     Err(error) => error.into_error(&key),
                 };
@@ -205,8 +233,15 @@ impl Search<'_> {
                 if !error.is_busy() || self.first.is_none() || races.next().is_none() {
                     return Err(error);
                 }
+                if races.start >= MAX_ONE_NODE_RACES {
+                    self.strategy = Strategy::AllAtOnce;
+                }
             }
-            let found = self.survey(&wanted).await;
+            let mut found = self.survey(&wanted, crowd).await;
+            if found.is_err() && self.strategy == Strategy::FirstNodeFirst {
+                self.strategy = Strategy::AllAtOnce;
+                found = self.survey(&wanted, crowd).await;
+            }
             let mut found = found.inspect_err(|_| self.set.forget_survey())?;
             choice = self.set.choose(std::mem::take(&mut found.free));
             if choice.is_some() {
@@ -226,23 +261,27 @@ impl Search<'_> {
         }
     }
 
-    async fn survey(&mut self, wanted: &LockAttempt) -> Result<Vacancies, LockError> {
+    async fn survey(
+        &mut self,
+        wanted: &LockAttempt,
+        crowd: &mut Crowd,
+    ) -> Result<Vacancies, LockError> {
         let quorum = &self.caller.acquirer.quorum;
         let keys = (0..self.permits)
             .map(|index| self.keys.key(index))
             .collect();
-        let Some(waiter) = &self.waiter else {
-            return quorum.survey(wanted, &keys, false).await;
+        let (Some(waiter), None) = (&self.waiter, crowd.polls_until()) else {
+            return quorum.survey(wanted, &keys, false, self.strategy).await;
         };
         // The flag tells the holders that this process waits. A free permit does not wait for it.
-        let flag = pin!(quorum.watch(&wanted.key, waiter));
-        let survey = pin!(quorum.survey(wanted, &keys, true));
+        let flag = pin!(quorum.watch(&wanted.key, waiter, None));
+        let survey = pin!(quorum.survey(wanted, &keys, true, self.strategy));
         let (watched, found) = match select(flag, survey).await {
             Either::Left((watched, survey)) => (watched, survey.await),
             Either::Right((Ok(found), flag)) if found.free.is_empty() => (flag.await, Ok(found)),
             Either::Right((found, _)) => return found,
         };
-        self.is_next = watched.is_none_or(|watched| watched.is_next);
+        crowd.update(watched.as_ref());
         found
     }
 }

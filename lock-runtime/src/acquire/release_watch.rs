@@ -1,15 +1,15 @@
 //! When to ask again for a busy lock: after its release, at the end of its lease, and sometimes without a reason.
 
 use std::future::pending;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::future::select_all;
 use tokio::time::{Instant, sleep_until};
 
+use super::crowd::Crowd;
 use crate::key::LockKey;
 use crate::node::{Holder, WaiterId, Watch};
 use crate::quorum::{Quorum, Vacancies};
-use crate::util::random::random;
 use crate::util::time::{Backoff, between};
 
 /// The pause between two attempts if no node reports the release.
@@ -46,27 +46,34 @@ pub(super) struct ReleaseWatch {
     /// An attempt had some votes, but not enough. Another caller may have the lock although the first node is free.
     was_split: bool,
     polls: Option<Backoff>,
+    pub(super) crowd: Crowd,
 }
 
 impl ReleaseWatch {
     /// Watches a lock after an attempt that failed. `had_votes`: some nodes had granted the lock. Then the first node
     /// may be free while another caller holds the lock, and each attempt would wake all other waiting processes. So
-    /// reports are ignored until the next attempt. Returns the holder, unless no node has answered.
+    /// reports are ignored until the next attempt. Returns the holder, if a node was asked and has answered.
+    ///
+    /// A job always watches, because its warnings rely on seeing the holder, and one success ends the wait of all replicas.
     pub(super) async fn start(
         &mut self,
         quorum: &Quorum,
         key: &LockKey,
         had_votes: bool,
+        is_job: bool,
     ) -> Result<Option<Holder>, ()> {
+        if self.crowd.polls_until().is_some() {
+            return Err(());
+        }
         let now = Instant::now();
-        let waiter = self.waiter.get_or_insert_with(new_waiter);
-        let watched = quorum.watch(key, waiter).await;
-        let is_next = watched.as_ref().is_none_or(|watched| watched.is_next);
-        self.head_start = if is_next {
-            Duration::ZERO
-        } else {
-            AFTER_THE_NEXT
-        };
+        let waiter = self.waiter.get_or_insert_with(|| quorum.new_waiter());
+        let watched = quorum.watch(key, waiter, None).await;
+        self.crowd.update(watched.as_ref().filter(|_| !is_job));
+        self.head_start = AFTER_THE_NEXT
+            * watched
+                .as_ref()
+                .is_some_and(|it| it.position.ahead > 0)
+                .into();
         let holder = watched.as_ref().map(|watched| &watched.holder);
         self.was_split |= had_votes;
         self.times_free = match holder {
@@ -99,7 +106,7 @@ impl ReleaseWatch {
         (self.head_start, self.soonest) = (head_start, Some(soonest));
     }
 
-    pub(super) fn is_watching(&self) -> bool {
+    fn is_watching(&self) -> bool {
         !self.watches.is_empty()
     }
 
@@ -112,10 +119,13 @@ impl ReleaseWatch {
     /// When to ask again if no release is reported.
     pub(super) fn next_attempt(&mut self) -> Instant {
         let now = Instant::now();
-        if std::mem::take(&mut self.is_free) {
+        let (is_free, registration) = (std::mem::take(&mut self.is_free), self.crowd.polls_until());
+        if registration.is_some() {
+            self.watches.clear();
+        } else if is_free {
             return now;
         }
-        let pause = if self.is_watching() {
+        let pause = if self.is_watching() || registration.is_some() {
             between(WATCHED_POLL.0, WATCHED_POLL.1)
         } else {
             self.polls
@@ -123,6 +133,7 @@ impl ReleaseWatch {
                 .next()
         };
         let poll = now.checked_add(pause).unwrap_or(now);
+        let poll = registration.map_or(poll, |at| at.min(poll));
         let again = match self.expires {
             // A server reports an expiry when it deletes the key, which may take many seconds. A node forgets a key in
             // the millisecond after its end.
@@ -149,13 +160,6 @@ impl ReleaseWatch {
             sleep_until(again).await;
         }
     }
-}
-
-pub(super) fn new_waiter() -> WaiterId {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_millis();
-    // The second number makes it unique.
-    format!("{now:016}-{}", random().unwrap_or(0)).into()
 }
 
 #[cfg(test)]

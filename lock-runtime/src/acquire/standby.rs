@@ -8,7 +8,6 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::Acquirer;
-use super::release_watch::new_waiter;
 use crate::error::LockError;
 use crate::options::LockOptions;
 use crate::quorum::Origin;
@@ -17,7 +16,8 @@ use crate::util::time::between;
 /// The pause between two looks if the node does not report a release.
 const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
 
-/// How often a standby looks at the lock if a node reports its release. A report may be lost.
+/// How often a standby looks at the lock if a node reports its release. A report may be lost, and Redis sends none
+/// for a release by the same manager.
 const WATCHED_POLL: Duration = Duration::from_secs(1);
 
 /// A standby has taken over a released lock after this time, even if it polls.
@@ -37,15 +37,23 @@ impl Acquirer {
 
     /// Returns when a lock that was busy may be free. It watches one node, and takes no lock.
     pub(crate) async fn until_free(&self, options: &LockOptions) {
-        let (key, waiter) = (options.first_key(), new_waiter());
+        let (key, waiter) = (options.first_key(), self.quorum.new_waiter());
         // It has to see a lock fade to know that its holder has crashed.
         let longest = WATCHED_POLL.min(options.ttl / 4).max(POLL.0);
-        let mut has_waited = false;
+        let (mut has_waited, mut node) = (false, None);
         loop {
             let asked = self.quorum.runtime.now();
-            let Some(watched) = self.quorum.watch(&key, &waiter).await else {
+            let Some(watched) = self.quorum.watch(&key, &waiter, node).await else {
                 break;
             };
+            if watched.holder.is_none() && !has_waited && node.is_none() {
+                // The holder may lack this node until its next renewal. Each attempt would then lock and release the
+                // node, and wake all other standbys.
+                node = self.quorum.node_of_holder(&key).await;
+                if node.is_some() {
+                    continue;
+                }
+            }
             self.holders
                 .observe(&self.quorum, options, watched.holder.clone(), asked);
             let Some(holder) = watched.holder else { break };
@@ -61,7 +69,7 @@ impl Acquirer {
             has_waited = true;
         }
         if !has_waited {
-            // The holder may have the lock on the other nodes only.
+            // The lock may stay busy without a visible holder, for example after a split vote.
             sleep(between(POLL.0, POLL.1)).await;
         }
     }

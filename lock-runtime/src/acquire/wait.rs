@@ -36,8 +36,8 @@ pub(super) trait Asking {
         count: &mut u32,
     ) -> Result<Attempted<Self::Held>, NotAcquired>;
 
-    /// Returns if a caller of this process has something for the next attempt. `is_watched`: the nodes report releases.
-    async fn local_change(&self, _is_watched: bool) {
+    /// Returns if a caller of this process has something for the next attempt.
+    async fn local_change(&self) {
         pending::<()>().await;
     }
 }
@@ -70,18 +70,21 @@ async fn pause(
     watch: &mut ReleaseWatch,
 ) -> Result<(), LockError> {
     let (lifecycle, origin) = (&caller.acquirer.quorum.lifecycle, caller.options.origin);
-    let again = watch.next_attempt();
+    let (again, is_crowded) = (watch.next_attempt(), watch.crowd.polls_one_node());
     let time = pin!(sleep_until(
         caller.deadline().map_or(again, |end| again.min(end))
     ));
     let refused = pin!(lifecycle.refuses(origin));
-    let local = pin!(asking.local_change(watch.is_watching()));
-    let others = select(time, select(refused, local));
+    let local = pin!(asking.local_change());
     let was_released = matches!(
-        join(select(pin!(watch.released()), others), yield_now()).await,
+        join(
+            select(select(pin!(watch.released()), local), select(time, refused)),
+            yield_now()
+        )
+        .await,
         (Either::Left(_), ())
     );
-    watch.others_ask = was_released;
+    watch.others_ask = was_released || is_crowded;
     if !lifecycle.admits(origin) {
         return Err(LockError::shutting_down(&caller.options.first_key()));
     }
@@ -121,7 +124,7 @@ mod tests {
             Ok(Attempted::Failed(busy))
         }
 
-        async fn local_change(&self, _: bool) {}
+        async fn local_change(&self) {}
     }
 
     async fn wait(during_attempt: impl Fn(&LockManager)) -> Result<(), NotAcquired> {

@@ -228,12 +228,28 @@ pub(crate) struct ForceReleaseRequest {
 /// A caller that waits for a lock. The caller that has waited longest has the smallest one.
 pub(crate) type WaiterId = Arc<str>;
 
+/// A waiter's position among the processes that have registered on the node since the last release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// How many processes have waited longer, up to [`Self::LISTED`].
+    pub(crate) ahead: u8,
+    /// How much later this process began to wait than the last one at the [front](Self::FRONT).
+    pub(crate) lag: Duration,
+}
+
+impl Position {
+    /// How many waiters a node lists. A key with more than that is *crowded*.
+    pub(crate) const LISTED: u8 = 8;
+
+    /// How many waiters of a crowded key react to each release.
+    pub(crate) const FRONT: u8 = 2;
+}
+
 /// A lock that a caller waits for.
 #[derive(Debug)]
 pub(crate) struct Watched {
     pub(crate) holder: Option<Holder>,
-    /// No other process has waited longer, as far as the node knows.
-    pub(crate) is_next: bool,
+    pub(crate) position: Position,
     /// `None`: the node does not report changes.
     pub(crate) watch: Option<Watch>,
 }

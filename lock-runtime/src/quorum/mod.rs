@@ -25,8 +25,9 @@ mod startup;
 mod stored;
 mod survey;
 mod verdict;
+mod watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -37,8 +38,8 @@ use tokio::sync::SemaphorePermit;
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{
-    Deadline, Holder, LockOwner, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit,
-    Token, Tokens, WaiterId, Watched,
+    Deadline, LockOwner, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
+    Tokens,
 };
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
@@ -96,6 +97,8 @@ pub(crate) struct Quorum {
     withdrawals: Withdrawals,
     late_records: LateRecords,
     tokens: Tokens,
+    /// Identifies this manager in the lists of waiters.
+    id: OnceLock<u32>,
     pub(crate) reserved_memory: ReservedMemory,
     pub(crate) other_processes: OtherProcesses,
     #[cfg(test)]
@@ -184,6 +187,7 @@ impl Quorum {
             pacing: Pacing::default(),
             capacity: Capacity::default(),
             tokens: Tokens::default(),
+            id: OnceLock::new(),
             reserved_memory: ReservedMemory::default(),
             other_processes: OtherProcesses::default(),
             #[cfg(test)]
@@ -317,32 +321,6 @@ impl Quorum {
             #[cfg(test)]
             self.second_attempts.add();
         }
-    }
-
-    /// The holder of the lock, as its first node that answers reports it. The node also reports the next change, if it
-    /// can.
-    ///
-    /// All processes watch the same node. So only that node has to know which processes wait.
-    pub(crate) async fn watch(&self, key: &LockKey, waiter: &WaiterId) -> Option<Watched> {
-        let wire = key.prefixed(&self.prefix);
-        for position in self.ranks(&wire) {
-            let deadline = self.deadline();
-            let node = Arc::clone(&self.nodes[position]);
-            let watched = node.watch(Arc::clone(&wire), Arc::clone(waiter), deadline);
-            if let Ok(watched) = deadline.limit(watched).await {
-                return Some(watched);
-            }
-        }
-        None
-    }
-
-    /// The holder of a busy lock, as a node reports it that has refused the lock.
-    pub(crate) async fn holder(&self, key: &LockKey, votes: &[NodeVote]) -> Option<Holder> {
-        let vote = votes.iter().find(|vote| vote.vote == Vote::Busy)?;
-        let node = self.nodes.iter().find(|node| *node.name() == vote.node)?;
-        let deadline = self.deadline();
-        let holder = Arc::clone(node).holder(key.prefixed(&self.prefix), deadline);
-        deadline.limit(holder).await.ok()?
     }
 
     /// Asks all nodes a question. The answers are in the order of the nodes.

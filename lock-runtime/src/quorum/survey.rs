@@ -7,9 +7,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::replies::Reply;
-use super::rules::votes::Decision;
+use super::rules::votes::{Decision, majority};
 use super::verdict::refusal;
-use super::{LockAttempt, Quorum};
+use super::{LockAttempt, Quorum, Strategy};
 use crate::error::LockError;
 use crate::node::{Answer, LockOwner, Survey, Watch};
 
@@ -31,11 +31,13 @@ pub(crate) struct Vacancies {
 
 impl Quorum {
     /// Ends as soon as a permit is known to be free, or all are known to be taken. `tracks`: the nodes report the next change.
+    /// With `FirstNodeFirst`, the key's first node stands in for the majority.
     pub(crate) async fn survey(
         &self,
         wanted: &LockAttempt,
         keys: &Arc<[Arc<str>]>,
         tracks: bool,
+        strategy: Strategy,
     ) -> Result<Vacancies, LockError> {
         let bytes = keys.iter().map(|key| key.len() + COMMAND).sum();
         let room = self.pacing.result(wanted.origin, bytes).await;
@@ -51,11 +53,16 @@ impl Quorum {
                 survey.and_then(|survey| survey.vote.clone().map(|()| survey)),
             )
         };
-        let mut answers: FuturesUnordered<_> = (0..self.nodes.len()).map(ask).collect();
+        let mut asked = self.ranks(keys.first().map_or("", |lock| lock));
+        if strategy == Strategy::FirstNodeFirst {
+            asked.truncate(1);
+        }
+        let needed = majority(asked.len());
+        let mut answers: FuturesUnordered<_> = asked.into_iter().map(ask).collect();
         let (mut surveys, mut replies) = (Vec::new(), vec![Reply::None; self.nodes.len()]);
-        let (mut most_free, mut missing) = (0, self.nodes.len());
-        while most_free < self.majority()
-            && (most_free + missing >= self.majority() || surveys.len() < self.majority())
+        let (mut most_free, mut missing) = (0, answers.len());
+        while most_free < needed
+            && (most_free + missing >= needed || surveys.len() < needed)
             && let Some((position, survey)) = answers.next().await
         {
             missing -= 1;
@@ -65,11 +72,11 @@ impl Quorum {
             }));
             most_free = free_on(&surveys, keys.len()).max().unwrap_or(0);
         }
-        if surveys.len() < self.majority() {
+        if surveys.len() < needed {
             return Err(refusal::error(self, wanted, Decision::NoQuorum, &replies));
         }
         let free = (0..).zip(free_on(&surveys, keys.len()));
-        let free = free.filter_map(|(index, nodes)| (nodes >= self.majority()).then_some(index));
+        let free = free.filter_map(|(index, nodes)| (nodes >= needed).then_some(index));
         let times = surveys
             .iter()
             .flat_map(|survey| survey.taken.iter().flatten());
@@ -80,7 +87,7 @@ impl Quorum {
         }
         Ok(Vacancies {
             free: free.collect(),
-            is_in_doubt: surveys.len() - most_free < self.majority(),
+            is_in_doubt: surveys.len() - most_free < needed,
             first_end,
             busy,
             watches: surveys

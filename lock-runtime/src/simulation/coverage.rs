@@ -56,6 +56,8 @@ pub(super) enum Situation {
     FollowedOwnRelease,
     /// An attempt got a second round, after a broken connection or a pause of its client.
     SecondAttempt,
+    /// A waiter found the list of waiters full.
+    Crowded,
 }
 
 impl Situation {
@@ -83,7 +85,8 @@ impl Situation {
         Self::ResultCleared,
     ];
 
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
+        Self::Crowded,
         Self::SecondAttempt,
         Self::Acquired,
         Self::AcquiredAfterFaults,
@@ -133,7 +136,14 @@ impl Coverage {
 
     pub(super) fn assert_permits(&self) {
         use Situation::{AcquiredAfterFaults, HandedOver, Lost, OtherPermit, Surveyed};
-        self.assert_has(&[Surveyed, OtherPermit, HandedOver, Lost, AcquiredAfterFaults]);
+        self.assert_has(&[
+            Situation::Crowded,
+            Surveyed,
+            OtherPermit,
+            HandedOver,
+            Lost,
+            AcquiredAfterFaults,
+        ]);
     }
 
     pub(super) fn assert_background(&self) {

@@ -13,7 +13,7 @@ use super::network::{ConnectResult, Shared};
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeCommand, NodeError,
-    Pending, ReplyTo, Survey, VotingState, WaiterId, Watched,
+    Pending, Position, ReplyTo, Survey, VotingState, WaiterId, Watched,
 };
 
 #[derive(Clone)]
@@ -60,6 +60,23 @@ impl SimulatedNode {
         match network.abstains(self.client, self.node, incarnation, now) {
             Some(remaining) => Err(NodeError::Abstains(Duration::from_millis(remaining))),
             None => Ok(()),
+        }
+    }
+
+    /// In a world with a crowd, the list of waiters is usually full of processes that never take the lock.
+    fn position(&self) -> Position {
+        let now = self.clock.now();
+        if !self.shared.scenario.has_crowd() || now.is_multiple_of(4) {
+            return Position::default();
+        }
+        self.shared
+            .network()
+            .recorder
+            .coverage
+            .add(Situation::Crowded, 1);
+        Position {
+            ahead: Position::LISTED,
+            lag: Duration::from_millis(now % 400),
         }
     }
 
@@ -176,7 +193,7 @@ impl Node for SimulatedNode {
             Ok(Watched {
                 holder,
                 watch: Some(watch),
-                is_next: true,
+                position: self.position(),
             })
         })
     }

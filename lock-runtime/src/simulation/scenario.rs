@@ -269,6 +269,10 @@ impl Scenario {
         (PERMITS..BACKGROUND).contains(&self.seed)
     }
 
+    pub(super) fn has_crowd(&self) -> bool {
+        self.seed % 5 == 4
+    }
+
     /// Half of the worlds with permits have it too.
     pub(super) fn releases_in_background(&self) -> bool {
         self.seed >= BACKGROUND || self.has_permits() && self.seed.is_multiple_of(2)

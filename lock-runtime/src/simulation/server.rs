@@ -458,9 +458,10 @@ impl Server {
             return BTreeSet::new();
         };
         let all = std::mem::take(&mut self.subscriptions).into_iter();
-        let (reported, remaining) =
-            all.partition(|other| other.key == key && other.client != client);
+        let (mut reported, remaining): (BTreeSet<_>, _) = all.partition(|other| other.key == key);
         self.subscriptions = remaining;
+        // With `NOLOOP`, a client's own write ends its subscription without a report.
+        reported.retain(|other| other.client != client);
         reported
     }
 

@@ -194,6 +194,33 @@ mod heavy {
     }
 
     #[tokio::test]
+    async fn neither_version_starves_the_other_on_a_crowded_key() {
+        let (fleet, record) = (Fleet::start(1), Recorder::new());
+        let counter = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&counter, "0").unwrap();
+        let programs = [
+            released("lock_child"),
+            env!("CARGO_BIN_EXE_lock_child").into(),
+        ];
+        let start = |process: usize| {
+            let mut command = Command::new(&programs[process % 2]);
+            command.args(["count", &process.to_string(), "1000000"]);
+            command.args([record.path(), counter.path()]);
+            command.env("LOCK_NODES", fleet.lock_nodes());
+            Peer::start(command)
+        };
+        let _processes: Vec<_> = (0..32).map(start).collect();
+        for _ in 0..5 {
+            let earlier = record.events().len();
+            eventually(4 * DEADLINE, "each process is served again", || {
+                let owners = record.events().into_iter().skip(earlier).map(|it| it.owner);
+                owners.collect::<BTreeSet<_>>().len() == 32
+            })
+            .await;
+        }
+    }
+
+    #[tokio::test]
     async fn both_versions_exclude_each_other_under_faults() {
         let record = Recorder::new();
         let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));

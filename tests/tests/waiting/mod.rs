@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod cancelled_at_random;
+mod crowd;
 mod handover;
 mod long_wait;
 mod permits;

@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use super::watch::Watches;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
-    LockOwner, Lookup, MOST_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Recall,
-    ReplyTo, Scan, Survey, Token, VotingState, WaiterId, Watched,
+    LockOwner, Lookup, MOST_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Position,
+    Recall, ReplyTo, Scan, Survey, Token, VotingState, WaiterId, Watched,
 };
 use super::{Diagnosis, ServerFound};
 use crate::token::FORCED;
@@ -278,7 +278,7 @@ impl Node for MemoryNode {
         self.answer(|state| {
             Ok(Watched {
                 holder: state.holder(&key),
-                is_next: true,
+                position: Position::default(),
                 watch: Some(watch),
             })
         })

@@ -50,7 +50,7 @@ use crate::telemetry::{NodeState, watch};
 use admin::facts::{Diagnosis, ServerFound};
 use admin::inspect::holder;
 use admin::{diagnostics, inspect, scan};
-use cluster::{Cluster, Servers, Share, send_each};
+use cluster::{Cluster, Servers, Share};
 use commands::{FORCE_RELEASE, whole_millis};
 use connection::{NOT_REDIS, QueuedRequest};
 use keys::SLOTS;
@@ -60,9 +60,6 @@ use server::{Server, record};
 pub(crate) use config::{Place, Sentinels, ServerConfig};
 pub(crate) use connection::{Address, Drivers};
 pub(crate) use server_ids::{NodeServers, ServerIds};
-
-/// How long a process is flagged as waiting. It asks several times within this time, and each time renews the flag.
-const WAITING: Duration = Duration::from_secs(1);
 
 pub(crate) struct RedisNode {
     config: ServerConfig,
@@ -247,51 +244,7 @@ impl Node for RedisNode {
         waiter: WaiterId,
         deadline: Deadline,
     ) -> Pending<Watched> {
-        Box::pin(async move {
-            let flag = keys::waiting(&key);
-            let flag_ms = whole_millis(WAITING);
-            let mut route = self.servers.route(&key, false);
-            loop {
-                let (server, is_asking) = route.server(deadline).await?;
-                server.guard.votes()?;
-                let watch = server.tracks.is_ok().then(|| server.watches.watch(&key));
-                let mut questions = redis::pipe();
-                if let Some(flag) = &flag {
-                    questions.cmd("SET").arg(flag).arg(&*waiter).arg("NX");
-                    questions.arg("PX").arg(flag_ms);
-                    questions.cmd("PEXPIRE").arg(flag).arg(flag_ms);
-                    questions.cmd("GET").arg(flag);
-                }
-                if watch.is_some() {
-                    // The next command is tracked. A refused `SET … NX GET` would not be.
-                    questions.cmd("CLIENT").arg("CACHING").arg("YES");
-                }
-                questions.cmd("GET").arg(&*key);
-                questions.cmd("PTTL").arg(&*key);
-                let mut answers = send_each(&server, is_asking, &questions).await?;
-                let (Some(ttl), Some(owner)) = (answers.pop(), answers.pop()) else {
-                    return Err(NOT_REDIS.into());
-                };
-                let owner = match owner {
-                    Err(error) if route.follow(&error, deadline).await => continue,
-                    owner => owner?,
-                };
-                let first = match answers.get(2) {
-                    Some(Ok(Value::BulkString(first))) if flag.is_some() => &**first,
-                    _ => waiter.as_bytes(),
-                };
-                if let Some(flag) = flag.filter(|_| waiter.as_bytes() < first) {
-                    let mut replace = redis::cmd("SET");
-                    replace.arg(flag).arg(&*waiter).arg("PX").arg(flag_ms);
-                    server.send(&replace).await?;
-                }
-                return Ok(Watched {
-                    holder: holder(&owner, &ttl?)?,
-                    is_next: waiter.as_bytes() <= first,
-                    watch,
-                });
-            }
-        })
+        Box::pin(async move { commands::watch(&self.servers, &key, &waiter, deadline).await })
     }
 
     fn survey(

@@ -4,6 +4,7 @@ pub(in crate::node) mod encoder;
 mod pairs;
 pub(in crate::node) mod refusal;
 mod survey;
+mod watch;
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use super::keys;
 use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, NodeCommand, Recall};
 use encoder::Packed;
 pub(super) use survey::survey;
+pub(super) use watch::watch;
 
 /// A script. It is called by its hash, or by its text if the server does not know the hash.
 pub(super) struct Script {
@@ -60,6 +62,7 @@ scripts! {
     NATIVE_RELEASE = "native_release.lua";
     NOTHING = "nothing.lua";
     RAISE_FENCE = "raise_fence.lua" with "keys";
+    REGISTER_WAITER = "register_waiter.lua";
     RELEASE = "release.lua";
     RELEASE_JOB = "release_job.lua" with "keys", "free", "record";
     RELEASE_RESULT = "release_result.lua" with "keys", "free", "result";

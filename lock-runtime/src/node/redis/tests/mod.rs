@@ -12,7 +12,7 @@ use redis::RedisConnectionInfo;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use super::commands::{NOTHING, RELEASE};
+use super::commands::{NOTHING, REGISTER_WAITER, RELEASE};
 use super::*;
 use crate::node::Watch;
 use crate::node::testing::{self, ask};
@@ -301,14 +301,15 @@ async fn a_change_is_reported_to_the_callers_that_wait_for_the_key() {
     let watched = watch(&node).await;
     let received = server.with_state(|state| state.received.clone());
     let asked = [
-        "SET {shop:order:1}:lock-waits 1-me NX PX 1000",
-        "PEXPIRE {shop:order:1}:lock-waits 1000",
-        "GET {shop:order:1}:lock-waits",
+        &format!(
+            "EVAL {} 1 {{shop:order:1}}:lock-waits 1-me 1000 8 2",
+            REGISTER_WAITER.source
+        ),
         "CLIENT CACHING YES",
         "GET shop:order:1",
         "PTTL shop:order:1",
     ];
-    assert_eq!(received[received.len() - 6..], asked);
+    assert_eq!(received[received.len() - 4..], asked);
     assert_eq!(watched.holder, None);
     let watch = watched.watch.expect("it reports changes");
     server.report("shop:order:2");
@@ -345,35 +346,44 @@ async fn a_release_returns_if_other_processes_wait() {
     );
 }
 
+#[cfg(feature = "_server-tests")]
 #[tokio::test]
 async fn the_process_that_has_waited_longest_is_next() {
-    let server = FakeServer::default();
-    server.with_state(|state| {
-        let mut first: Option<String> = None;
-        state.script = Some(Box::new(move |command| {
-            if !command.get(1)?.ends_with(":lock-waits") {
-                return None;
-            }
-            match &*command[0] {
-                "SET" if first.is_some() && command[3] == "NX" => None,
-                "SET" => {
-                    first = Some(command[2].clone());
-                    None
-                }
-                "GET" => first.as_deref().map(bulk),
-                _ => None,
-            }
-        }));
-    });
-    let node = server.node(RedisConnectionInfo::default());
-    for (waiter, is_next) in [
-        ("5-a", true),
-        ("6-b", false),
-        ("5-a", true),
-        ("4-c", true),
-        ("5-a", false),
+    const WAITERS: &str = "{shop:order:1}:lock-waits";
+    const FULL: &str = "10-1 v1 20-2 30-3 40-4 50-5 60-6 70-7 80-8";
+    let server = lock_tests::RedisServer::options()
+        .everything_permitted()
+        .start();
+    let place = Place::Server(Address::Tcp("127.0.0.1".into(), server.port()));
+    let node = node(place, RedisConnectionInfo::default());
+    for (before, waiter, ahead, lag, after) in [
+        // Formats 2 to 5 are a bare id.
+        ("50-1", "60-2", 1, 0, "50-1 v1 60-2"),
+        ("50-1", "40-2", 0, 0, "40-2 v1 50-1"),
+        ("50-1 v1 60-2", "50-1", 0, 0, "50-1 v1 60-2"),
+        ("50-1 v1 60-2", "70-1", 1, 0, "60-2 v1 70-1"),
+        ("50-1 v2 10-3", "60-2", 1, 0, "50-1 v1 60-2"),
+        ("nonsense", "60-2", 0, 0, "60-2 v1 "),
+        (FULL, "90-9", 8, 70, FULL),
+        (
+            FULL,
+            "35-9",
+            3,
+            15,
+            "10-1 v1 20-2 30-3 35-9 40-4 50-5 60-6 70-7",
+        ),
     ] {
-        assert_eq!(watch_as(&node, waiter).await.is_next, is_next, "{waiter}");
+        // The list can expire before it is read.
+        let (position, list) =
+            lock_tests::eventually_async(lock_tests::DEADLINE, "a list", || async {
+                server.command::<()>(&["SET", WAITERS, before]);
+                Some((watch_as(&node, waiter).await.position, server.get(WAITERS)?))
+            })
+            .await;
+        assert_eq!(
+            (position.ahead, position.lag.as_millis(), &*list),
+            (ahead, lag, after)
+        );
     }
 }
 

@@ -1,0 +1,63 @@
+//! Avoids a thundering herd on a key that many processes wait for.
+//!
+//! Only the oldest waiters react to a release. The others poll one node, and register again when they are
+//! expected to be among the oldest. This only decides when a call makes an attempt, never whether it gets the lock.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::{LockOwner, Position, Watched};
+
+/// The bounds of the time between two registrations.
+const INTERVAL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+
+/// If the polled node reports the same holder for this long, its key may be stale.
+const MAY_BE_STALE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Default)]
+pub(super) struct Crowd {
+    pub(super) has_older_waiter: bool,
+    /// Stays set for the rest of the call, because each release empties the list of waiters.
+    pub(super) is_crowded: bool,
+    next_registration: Option<Instant>,
+    /// Doubles with each registration, because waiters that arrived in one burst all seem close to the front.
+    min_interval: Duration,
+    /// The last holder, and when it was first seen.
+    holder: Option<(LockOwner, Instant)>,
+    may_be_stale: bool,
+}
+
+impl Crowd {
+    /// Records the response to a registration. Without a response, the caller waits as if there were no crowd.
+    pub(super) fn update(&mut self, watched: Option<&Watched>) {
+        let Position { ahead, lag } = watched.map(|it| it.position).unwrap_or_default();
+        self.has_older_waiter = ahead > 0;
+        self.is_crowded |= ahead >= Position::LISTED;
+        if !self.is_crowded || ahead < Position::FRONT {
+            self.next_registration = None;
+            return;
+        }
+        let (now, owner) = (
+            Instant::now(),
+            watched.and_then(|it| Some(&it.holder.as_ref()?.owner)),
+        );
+        let same = self.holder.take().filter(|(last, _)| Some(last) == owner);
+        let since = same.map_or(now, |(_, since)| since);
+        self.may_be_stale = now - since >= MAY_BE_STALE;
+        self.holder = owner.map(|owner| (owner.clone(), since));
+        self.min_interval = (self.min_interval * 2).clamp(INTERVAL.0, INTERVAL.1);
+        // In a steady queue, the front advances as fast as time passes.
+        self.next_registration = now.checked_add(lag.clamp(self.min_interval, INTERVAL.1));
+    }
+
+    /// Until when the caller only polls. `None`: it registers after its next attempt.
+    pub(super) fn polls_until(&self) -> Option<Instant> {
+        self.next_registration.filter(|at| Instant::now() < *at)
+    }
+
+    /// Whether the next attempt should stop at the first node if the lock is busy there.
+    pub(super) fn polls_one_node(&self) -> bool {
+        self.polls_until().is_some() && !self.may_be_stale
+    }
+}

@@ -1,0 +1,59 @@
+//! Registers a waiting process on a server, reads the lock's holder, and subscribes to the lock's next change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{REGISTER_WAITER, whole_millis};
+use crate::node::redis::admin::inspect::holder;
+use crate::node::redis::cluster::{Servers, send_each};
+use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::keys;
+use crate::node::{Deadline, NodeError, Position, Watched};
+
+/// The TTL of the list of waiters. Those on it register several times within this time.
+const WAITERS_TTL: Duration = Duration::from_secs(1);
+
+pub(in crate::node::redis) async fn watch(
+    servers: &Servers,
+    key: &Arc<str>,
+    waiter: &str,
+    deadline: Deadline,
+) -> Result<Watched, NodeError> {
+    let mut route = servers.route(key, false);
+    loop {
+        let (server, is_asking) = route.server(deadline).await?;
+        server.guard.votes()?;
+        let watch = server.tracks.is_ok().then(|| server.watches.watch(key));
+        let mut commands = redis::pipe();
+        if let Some(waiters) = keys::waiting(key) {
+            commands.cmd("EVAL").arg(REGISTER_WAITER.source).arg(1);
+            commands.arg(waiters).arg(waiter);
+            commands.arg(whole_millis(WAITERS_TTL));
+            commands.arg(Position::LISTED).arg(Position::FRONT);
+        }
+        if watch.is_some() {
+            // The next command is tracked. A rejected `SET … NX GET` would not be.
+            commands.cmd("CLIENT").arg("CACHING").arg("YES");
+        }
+        commands.cmd("GET").arg(&**key).cmd("PTTL").arg(&**key);
+        let mut answers = send_each(&server, is_asking, &commands).await?;
+        let (Some(ttl), Some(owner)) = (answers.pop(), answers.pop()) else {
+            return Err(NOT_REDIS.into());
+        };
+        let owner = match owner {
+            Err(error) if route.follow(&error, deadline).await => continue,
+            owner => owner?,
+        };
+        // If the registration fails, for example on a server that is out of memory, the caller counts as the oldest waiter.
+        let position = answers
+            .first()
+            .and_then(|it| redis::from_redis_value_ref(it.as_ref().ok()?).ok());
+        let (ahead, lag) = position.unwrap_or((0, 0));
+        let lag = Duration::from_millis(lag);
+        return Ok(Watched {
+            holder: holder(&owner, &ttl?)?,
+            position: Position { ahead, lag },
+            watch,
+        });
+    }
+}

@@ -1,0 +1,65 @@
+//! Reads who holds a busy lock, and watches for its release. The results are hints, and never grant a lock.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use super::Quorum;
+use crate::error::{NodeVote, Vote};
+use crate::key::LockKey;
+use crate::node::{Holder, Position, WaiterId, Watched};
+use crate::util::random::random;
+
+impl Quorum {
+    /// The id of a caller that begins to wait now.
+    pub(crate) fn new_waiter(&self) -> WaiterId {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let id = self.id.get_or_init(|| random().unwrap_or(0));
+        format!("{:016}-{id}", now.as_millis()).into()
+    }
+
+    /// Registers a waiter on the key's first node that responds, or on the `preferred` one. That node reports the holder and,
+    /// if it can, the next change.
+    ///
+    /// All processes rank the nodes in the same way, so only one node has to know which of them wait.
+    pub(crate) async fn watch(
+        &self,
+        key: &LockKey,
+        waiter: &WaiterId,
+        preferred: Option<usize>,
+    ) -> Option<Watched> {
+        let wire = key.prefixed(&self.prefix);
+        for index in preferred.into_iter().chain(self.ranks(&wire)) {
+            let (node, deadline) = (Arc::clone(&self.nodes[index]), self.deadline());
+            let watched = node.watch(Arc::clone(&wire), Arc::clone(waiter), deadline);
+            if let Ok(watched) = deadline.limit(watched).await {
+                if watched.position.ahead >= Position::LISTED {
+                    // The next call for this key then starts with one node, which avoids a split vote.
+                    self.other_processes.record(key, index, true);
+                }
+                return Some(watched);
+            }
+        }
+        None
+    }
+
+    /// The key's first node on which the owner with a majority has the lock.
+    pub(crate) async fn node_of_holder(&self, key: &LockKey) -> Option<usize> {
+        let (wire, deadline) = (key.prefixed(&self.prefix), self.deadline());
+        let holders = self.ask_all(deadline, |node, _| node.holder(Arc::clone(&wire), deadline));
+        let holders = holders.await.into_iter();
+        let owners: Vec<_> = holders.map(|holder| Some(holder.ok()??.owner)).collect();
+        self.ranks(&wire).into_iter().find(|&node| {
+            let votes = owners.iter().filter(|owner| **owner == owners[node]);
+            votes.flatten().count() >= self.majority()
+        })
+    }
+
+    /// The holder of a busy lock, as a node reports it that has refused the lock.
+    pub(crate) async fn holder(&self, key: &LockKey, votes: &[NodeVote]) -> Option<Holder> {
+        let vote = votes.iter().find(|vote| vote.vote == Vote::Busy)?;
+        let node = self.nodes.iter().find(|node| *node.name() == vote.node)?;
+        let deadline = self.deadline();
+        let holder = Arc::clone(node).holder(key.prefixed(&self.prefix), deadline);
+        deadline.limit(holder).await.ok()?
+    }
+}
