@@ -57,6 +57,7 @@ impl WaitingCaller<'_> {
                 waiter: None,
                 own_release_delay: Some(Duration::ZERO),
                 strategy: Strategy::AllAtOnce,
+                first_node_failed: false,
                 last: None,
             };
             Box::pin(until_held(self, search, count)).await
@@ -104,6 +105,7 @@ struct Search<'a> {
     own_release_delay: Option<Duration>,
     /// With `FirstNodeFirst`, a survey asks only one node, so it does not prove that all permits are taken.
     strategy: Strategy,
+    first_node_failed: bool,
     /// The last survey, if it found no permit.
     last: Option<Vacancies>,
 }
@@ -131,7 +133,10 @@ impl Asking for Search<'_> {
         let began = Instant::now();
         *count = count.saturating_add(1);
         let needs_proof = is_last || self.first.as_ref().is_some_and(Turn::needs_answer);
-        self.strategy = if watch.others_ask && !needs_proof {
+        // In a small fleet, the oldest waiter asks all nodes, which saves a round trip and sees past a stale key.
+        let has_rivals = watch.crowd.is_crowded || watch.crowd.has_older_waiter;
+        self.strategy = if watch.others_ask && has_rivals && !needs_proof && !self.first_node_failed
+        {
             Strategy::FirstNodeFirst
         } else {
             Strategy::AllAtOnce
@@ -158,7 +163,6 @@ impl Asking for Search<'_> {
         if !is_last && error.is_busy() && self.waiter.is_none() {
             // The next survey makes the nodes report changes.
             self.waiter = Some(quorum.new_waiter());
-            watch.others_ask = true;
             return Ok(Attempted::Again);
         }
         let (head_start, each) = if watch.crowd.has_older_waiter {
@@ -218,14 +222,7 @@ impl Search<'_> {
                 self.first
                     .take_if(|_| self.may_leave && self.set.has_plenty());
                 wanted.permit = Some(self.keys.key(permit.index()));
-                // In a small fleet, the oldest waiter has a head start, so it saves the round trip to the first node.
-                let has_rivals = crowd.is_crowded || crowd.has_older_waiter;
-                let strategy = if has_rivals {
-                    self.strategy
-                } else {
-                    Strategy::AllAtOnce
-                };
-                let error = match quorum.acquire(&wanted, strategy).await {
+                let error = match quorum.acquire(&wanted, self.strategy).await {
                     Ok(grant) => return Ok((self.set.hold(permit), grant)),
                     Err(error) => error.into_error(&key),
                 };
@@ -239,7 +236,7 @@ impl Search<'_> {
             }
             let mut found = self.survey(&wanted, crowd).await;
             if found.is_err() && self.strategy == Strategy::FirstNodeFirst {
-                self.strategy = Strategy::AllAtOnce;
+                (self.strategy, self.first_node_failed) = (Strategy::AllAtOnce, true);
                 found = self.survey(&wanted, crowd).await;
             }
             let mut found = found.inspect_err(|_| self.set.forget_survey())?;

@@ -180,6 +180,22 @@ async fn a_semaphore_notices_a_release_by_its_own_process() {
 }
 
 #[tokio::test]
+async fn the_only_waiter_for_a_permit_watches_a_majority() {
+    let fleet = Fleet::start(3);
+    let locks = fleet.patient_manager().await;
+    occupy(&fleet);
+    tokio::spawn(locks.lock("k").permits(2).wait_forever().acquire());
+    // Each survey reads both permits. Only the first one, before the call knows that it has to wait, tracks neither.
+    eventually(DEADLINE, "no node is left out of a survey", || {
+        let mut reads: Vec<_> = fleet.servers().iter().map(|it| calls(it, "pttl")).collect();
+        reads.sort_unstable();
+        // The first node also gets one read with each registration.
+        reads[0] > 2 && reads[2] == reads[0] + (reads[0] - 2) / 2
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn standbys_make_no_attempts_while_the_leader_lacks_the_first_node() {
     let fleet = Fleet::start(5);
     let standbys = join_all((0..10).map(|_| fleet.patient_manager())).await;
