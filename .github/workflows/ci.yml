@@ -21,7 +21,7 @@ jobs:
         with:
           # scripts/released builds earlier releases from the history.
           fetch-depth: 0
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # Installs the toolchain of rust-toolchain.toml.
       - run: rustup toolchain install
       - run: .ci/run
@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v5
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: rustup toolchain install
       - run: scripts/setup policy
       - run: target/conda/cargo-deny/bin/cargo-deny check advisories

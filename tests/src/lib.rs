@@ -51,6 +51,8 @@ pub use wall_clock::WallClock;
 mod pages {
     #[doc = include_str!("../../README.md")]
     struct Readme;
+    #[doc = include_str!("../../lock-runtime/README.md")]
+    struct PackageReadme;
     #[doc = include_str!("../../docs/cron.md")]
     struct Cron;
     #[doc = include_str!("../../docs/recipes.md")]

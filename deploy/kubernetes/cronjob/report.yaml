@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: report
     lock-redis-client: "true"
 spec:
-  # Keep these three equal to --cron, --zone and --catch-up. With a whole period, a run by hand works at any time.
+  # Keep these three equal to --cron, --zone and --catch-up. With a whole period, a manual run works at any time.
   schedule: "0 3 * * *"
   timeZone: UTC
   startingDeadlineSeconds: 86400

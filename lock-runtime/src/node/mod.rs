@@ -103,7 +103,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Box::pin(async { Ok(state.await?.holder) })
     }
 
-    /// Encode a text under a key of ours, even if the vote does not count. [`holder`](Self::holder) returns it as the owner.
+    /// Stores a string under a key of ours, even if the vote does not count. [`holder`](Self::holder) returns it as the owner.
     fn put(
         self: Arc<Self>,
         _key: Arc<str>,

@@ -1,4 +1,4 @@
-//! Encode fencing tokens on the nodes. The rules are in [`rules::fence`](super::rules::fence).
+//! Stores fencing tokens on the nodes. The rules are in [`rules::fence`](super::rules::fence).
 
 use std::fmt;
 use std::sync::Arc;

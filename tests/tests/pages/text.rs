@@ -150,6 +150,7 @@ fn every_documented_message_exists() {
         .map(str::to_owned);
     let from_rustc = [
         "cannot find value tx",
+        "captured variable cannot escape FnMut closure body",
         "is not general enough",
         "use of moved value",
         "future cannot be sent between threads safely",

@@ -15,8 +15,7 @@ case $1 in
 info) ask INFO ;;
 cli) shift && ask "$@" ;;
 alive)
-    # A server whose connections are all taken says so before it hears of anybody's password, and hangs up: for redis-cli that is
-    # an error, and for a restart no reason, which would come to all nodes at once.
+    # At `maxclients`, Redis rejects the connection before AUTH. Do not restart it for that, because all nodes would restart together.
     answer=$(ask PING 2>&1) && status=0 || status=$?
     # Kubernetes shows this in the pod's events where the probe fails.
     echo "$answer"
