@@ -5,6 +5,7 @@
 //! - [`clients`]: this library and other libraries behind one trait
 //! - [`cycles`]: measures locks that only one task wants
 //! - [`contention`]: measures one lock that many tasks want, and [`processes`] does the same with several processes
+//! - [`sale`]: measures one key that hundreds of service replicas want
 //! - [`exclusion`]: detects two holders at the same time
 //! - [`servers`]: starts servers, counts commands, and finds keys that were left behind
 //! - [`distance`]: delays the answers of a server
@@ -21,4 +22,5 @@ pub mod machine;
 pub mod processes;
 pub mod report;
 pub mod results;
+pub mod sale;
 pub mod servers;

@@ -2,7 +2,7 @@
 //!
 //! Run it with `scripts/bench`. Each benchmark has a number: `scripts/bench --rows 4,6` runs two of them.
 //!
-//! The contenders take turns, and each figure is the median of all rounds. An error of another library never stops the
+//! In most rows, the contenders take turns, and each figure is the median of all rounds. An error of another library never stops the
 //! run.
 
 mod busy;
@@ -10,6 +10,7 @@ mod cancelled;
 mod fenced;
 mod one_process;
 mod processes;
+mod sale;
 mod setup;
 mod slow_node;
 mod stopped_nodes;
@@ -22,7 +23,7 @@ use lock_benches::processes::{CHILD, run_child};
 use lock_benches::report::Report;
 use setup::{NODES, Setup};
 
-const ROWS: [u8; 12] = [1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16];
+const ROWS: [u8; 14] = [1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16, 17, 18];
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -74,6 +75,8 @@ async fn run(rows: &[u8]) {
             13 => fenced::run(setup, report).await,
             15 => busy::run(report).await,
             16 => uncontended::far_away(report).await,
+            17 => sale::run(report).await,
+            18 => sale::capacity().await,
             _ => unreachable!("`rows` has checked the numbers"),
         }
         println!("(row {row}: {:.0?})\n", row_started.elapsed());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use lock_benches::clients::{Client, Contender, Ours, TTL, acquire, with_timeout};
+use lock_benches::clients::{Client, Contender, acquire, with_timeout};
 use lock_benches::cycles::{Cycles, Load, cycles};
 use lock_benches::figures::{count, time};
 use lock_benches::report::Report;
@@ -20,8 +20,8 @@ const CONTENDERS: [(Contender, usize); 5] = [
     (Contender::DistributedLockRedis, 1),
 ];
 
-/// The default of this library.
-const NODE_TIMEOUT: Duration = Duration::from_millis(50);
+/// The timeout that this library gets in all rows. It is rslock's default.
+const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn minority(report: &mut Report) {
     let load = Load {
@@ -101,14 +101,7 @@ pub(crate) async fn majority(report: &mut Report) {
     let mut results = Vec::new();
     for (contender, rounds) in CONTENDERS {
         let mut setup = Setup::start(NODES).await;
-        let client = if contender == Contender::Ours {
-            let ours = Ours::with(&setup.urls, TTL, |builder| {
-                builder.node_timeout(NODE_TIMEOUT)
-            });
-            Arc::new(ours.await)
-        } else {
-            setup.client(contender).await
-        };
+        let client = setup.client(contender).await;
         let mut result = Results {
             name: contender.name(),
             rounds: Vec::new(),
@@ -151,7 +144,7 @@ pub(crate) async fn majority(report: &mut Report) {
 async fn fail(client: &Arc<dyn Client>, key: String) -> Call {
     let mut failures = Failures::default();
     let started = Instant::now();
-    let reply = with_timeout(client.acquire(key)).await;
+    let reply = with_timeout(client.try_acquire(key)).await;
     let elapsed = started.elapsed();
     match reply {
         Ok(Some(_)) => panic!("a lock was granted without a majority"),

@@ -11,21 +11,29 @@ use std::time::Duration;
 use lock_tests::allocator::Counted;
 use lock_tests::{DEADLINE, Postgres, RedisServer, eventually};
 
+/// The library of the other commit.
 #[path = "."]
-mod old {
+pub mod old {
     #[cfg(not(feature = "same-version"))]
     use base as runtime;
     #[cfg(feature = "same-version")]
     use lock_runtime as runtime;
     pub(crate) mod calls;
     pub(crate) mod keys;
+    #[path = "../../src/sale/replica.rs"]
+    pub mod replica;
+    use crate::workload;
 }
 
+/// The library of the working tree.
 #[path = "."]
-mod new {
+pub mod new {
     use lock_runtime as runtime;
     pub(crate) mod calls;
     pub(crate) mod keys;
+    #[path = "../../src/sale/replica.rs"]
+    pub mod replica;
+    use crate::workload;
 }
 
 #[path = "../../src/distance.rs"]
@@ -35,6 +43,9 @@ mod new {
 )]
 mod distance;
 mod several_keys;
+mod small_fleets;
+#[path = "../../src/sale/workload.rs"]
+pub mod workload;
 
 #[global_allocator]
 static HEAP: Counted = Counted;
@@ -135,6 +146,7 @@ async fn measure() -> Result<(), Error> {
         println!("| {call} | {old:?} | {new:?} |");
     }
     redis.resume();
+    small_fleets::measure().await;
     several_keys::measure(&postgres).await
 }
 

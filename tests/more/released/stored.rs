@@ -2,6 +2,7 @@
 //!
 //! Locks, fencing tokens and markers exist since db00b39, records since 8cbbeeb, and results since ae43821.
 //! Marks and the table exist since 154b3dc. Marks in the table and requests for runs exist since 312bd0e.
+//! Both formats of the waiters' key are tested in `node::redis::tests` of the library.
 
 use super::pay;
 use lock_runtime::transaction::create_table;
