@@ -298,16 +298,23 @@ pub(super) fn read_all(
         }
         nodes.push(node);
     }
-    let must_be_alone = |node: &ReadNode| match node {
-        ReadNode::Memory(_) => false,
-        ReadNode::Server(server) => !matches!(server.place, Place::Server(_)),
+    let one_url = |node: &ReadNode| match node {
+        ReadNode::Memory(_) => None,
+        ReadNode::Server(server) => match server.place {
+            Place::Server(_) => None,
+            Place::Sentinels(_) => Some("redis+sentinel://host1:26379,host2:26379/group"),
+            Place::Cluster(_) => Some("redis+cluster://host1:6379,host2:6379"),
+        },
     };
-    match nodes.iter().position(must_be_alone) {
-        Some(index) if nodes.len() > 1 => Err(ConfigError::Node {
-            position: index + 1, is_from_env: index < from_env,
+    match (0..nodes.len()).find_map(|index| Some((index, one_url(&nodes[index])?))) {
+        Some((index, url)) if nodes.len() > 1 => Err(ConfigError::Node {
+            position: index + 1,
+            is_from_env: index < from_env,
             node: nodes[index].name(),
-            reason: "a Sentinel group or a Redis Cluster can only be the only node; use three or five independent servers"
-                .to_owned(),
+            reason: format!(
+                "a Sentinel group or a Redis Cluster can only be the only node; put its hosts into one URL, as in {url}. \
+                 For a quorum, use three or five independent servers instead"
+            ),
         }),
         _ => Ok(nodes),
     }

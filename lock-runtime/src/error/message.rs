@@ -67,7 +67,8 @@ impl LockError {
             Self::InvalidTick { reason, .. } => write!(f, "invalid tick for {lock}: {reason}"),
             Self::Conflict { .. } => write!(
                 f,
-                "{lock} was already used for another request; use a new key for a new request"
+                "{lock} was already used for another request; that request may have succeeded, so check it before you use a new key. \
+                 A retry also gets this error if the request type has changed, for example by a new field"
             ),
             Self::NodesFull { .. } => write!(
                 f,

@@ -1,5 +1,6 @@
 //! Calls of functions under `#[distributed_lock]`, with valid and invalid input, on all runtimes.
 
+mod advice;
 mod attribute;
 mod bad_input;
 mod braces;

@@ -83,6 +83,28 @@ pub(in crate::node) fn record(lock: &str) -> String {
     in_slot_of(lock, RECORD)
 }
 
+/// The ACL rule that permits this key and all similar ones.
+pub(super) fn key_rule(prefix: &str, key: &str) -> String {
+    let brace = if key.starts_with(prefix) { "" } else { "{" };
+    let mut rule = format!("~{brace}");
+    for letter in prefix.chars() {
+        if "*?[]^\\".contains(letter) {
+            rule.push('\\');
+        }
+        rule.push(letter);
+    }
+    rule.push('*');
+    rule
+}
+
+/// The ACL rules for all keys of a manager.
+pub(super) fn key_rules(prefix: &str) -> String {
+    let stored = fence(&[prefix, PROBE].concat());
+    let mut rules = vec![key_rule(prefix, prefix), key_rule(prefix, &stored)];
+    rules.dedup();
+    rules.join(" and ")
+}
+
 /// The keys of the permits of a lock.
 pub(crate) struct PermitKeys {
     lock: Arc<str>,

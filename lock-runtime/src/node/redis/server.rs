@@ -227,7 +227,11 @@ impl Server {
             RefusalKind::LoggedOut => self.logged_out.notify_one(),
             _ => {}
         }
-        let text = without_password(text, &self.login());
+        let mut text = without_password(text, &self.login());
+        if kind == RefusalKind::KeyNotPermitted {
+            let rules = super::keys::key_rules(&self.config.prefix);
+            text = format!("{text} (the user's ACL needs {rules})").into();
+        }
         NodeError::Refused(Arc::new(Refusal { kind, text }))
     }
 

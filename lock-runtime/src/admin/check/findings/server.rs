@@ -300,7 +300,8 @@ fn impact_of_missing(rules: &[&str]) -> &'static str {
     if rules.iter().any(is_vital) {
         "it grants no locks, or locks that cannot be renewed or released"
     } else if rules.iter().any(|rule| rule.starts_with('~')) {
-        "it grants no locks with a fencing token"
+        "it grants no locks with a fencing token, so jobs, leader election and remember fail; \
+         permits fail too, and waiting processes are not served in order"
     } else if rules.contains(&"+time") {
         "a job can run for a tick in the future, if the clock of its process is wrong"
     } else if rules.contains(&"+pexpire") {

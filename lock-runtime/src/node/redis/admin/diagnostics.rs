@@ -14,6 +14,7 @@ use crate::node::redis::config::{Place, ServerConfig};
 use crate::node::redis::connection::{Address, NOT_REDIS};
 use crate::node::redis::info::read_info;
 use crate::node::redis::keys;
+use crate::node::redis::keys::key_rule;
 use crate::node::redis::server::Server;
 use crate::node::{NodeError, RefusalKind};
 
@@ -211,20 +212,6 @@ fn missing(kind: &RefusalKind, command: &str, key_rule: Option<String>) -> Optio
     Some(Missing::Permission(
         rule.unwrap_or_else(|| ["+", command].concat()).into(),
     ))
-}
-
-/// The ACL rule that permits this key and all similar ones.
-fn key_rule(prefix: &str, key: &str) -> String {
-    let brace = if key.starts_with(prefix) { "" } else { "{" };
-    let mut rule = format!("~{brace}");
-    for letter in prefix.chars() {
-        if "*?[]^\\".contains(letter) {
-            rule.push('\\');
-        }
-        rule.push(letter);
-    }
-    rule.push('*');
-    rule
 }
 
 #[cfg(test)]
