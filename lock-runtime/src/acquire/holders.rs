@@ -5,16 +5,19 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use crate::key::LockKey;
 use crate::node::{Holder, LockOwner};
 use crate::options::LockOptions;
-use crate::quorum::{Quorum, Schedule};
+use crate::quorum::{Quorum, Schedule, Window};
 use crate::telemetry::{CALL_LINES, STUCK_LINES};
 use crate::util::mutex::Locked;
 
 const MAX_KEYS: usize = 4096;
+
+/// A waiter looks at least once a second. After a longer gap than this, it may have missed renewals and a release.
+const MAX_GAP: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Holders {
@@ -27,8 +30,9 @@ pub(super) struct Holders {
 struct Seen {
     owner: LockOwner,
     since: Instant,
-    /// With `cron`, the first due time after `since`.
-    next_due: Option<SystemTime>,
+    last: Instant,
+    /// With `cron`, the window at `since`.
+    window: Option<Window>,
     /// When the lock expires, if its holder has stopped renewing it.
     expires: Option<Instant>,
 }
@@ -70,6 +74,7 @@ impl Holders {
         if let Some(seen) = self.take(&options.first_key())
             && runs
             && seen.has_expired(quorum.runtime.now())
+            && quorum.runtime.since(seen.last) < MAX_GAP
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
             tracing::warn!(
@@ -102,11 +107,12 @@ impl Seen {
     fn new(quorum: &Quorum, options: &LockOptions, holder: Holder, asked: Instant) -> Self {
         // A live holder renews with two thirds of the TTL left.
         let is_fading = |left: &Duration| *left < options.ttl / 2;
-        let calendar = options.timetable().map(|timetable| &timetable.calendar);
+        let now = quorum.wall_clock.now();
         Self {
             owner: holder.owner,
             since: quorum.runtime.now(),
-            next_due: calendar.and_then(|calendar| calendar.next(quorum.wall_clock.now())),
+            last: quorum.runtime.now(),
+            window: options.timetable().and_then(|it| it.at(now)),
             expires: holder
                 .remaining
                 .filter(is_fading)
@@ -118,6 +124,7 @@ impl Seen {
         match earlier {
             Some(earlier) if earlier.owner == self.owner => Self {
                 expires: self.expires,
+                last: self.last,
                 ..earlier
             },
             _ => self,
@@ -130,11 +137,15 @@ impl Seen {
 
     fn warn_if_stuck(&self, quorum: &Quorum, options: &LockOptions) {
         let (name, elapsed) = (options.name, quorum.runtime.since(self.since));
-        let is_overdue = match options.schedule.and_then(Schedule::period) {
-            Some(period) => elapsed > period,
-            None => self
-                .next_due
-                .is_some_and(|due| due < quorum.wall_clock.now()),
+        // The holder may have waited for its database before it started.
+        let run_time =
+            elapsed.saturating_sub(options.patience() * options.has_transaction().into());
+        let is_overdue = match (options.schedule.and_then(Schedule::period), self.window) {
+            (Some(period), _) => run_time > period,
+            (_, Some(window)) => {
+                run_time > window.period() && window.next < quorum.wall_clock.now()
+            }
+            _ => false,
         };
         if is_overdue
             && options.max_hold.is_none()

@@ -3,6 +3,8 @@
 use super::Guard;
 use super::outcome::{NotRun, Success};
 use crate::error::{LockError, Redacted, without_keys};
+use crate::jobs;
+use crate::lease::inner_jobs::InnerJobs;
 use crate::lease::{Lease, LeaseInner};
 use crate::options::Storage;
 use crate::quorum::NotAcquired;
@@ -46,6 +48,14 @@ impl Guard {
         }
         if not_run.is_some() {
             self.span.end(outcome.label());
+        }
+        match not_run {
+            _ if !self.request.options.is_job() => {}
+            None => jobs::call::started(self.lease().inner()),
+            Some(NotRun::Error(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
+                InnerJobs::count(false);
+            }
+            Some(_) => {}
         }
     }
 

@@ -1,11 +1,11 @@
 //! A call of a job: finds its due time, acquires its lock, and reports what has happened.
 
-use super::{mistakes, rerun};
+use super::{log, mistakes, rerun};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{LastRun, LockError};
-use crate::lease::inner_jobs::InnerCall;
+use crate::lease::inner_jobs::{InnerCall, InnerJobs};
 use crate::lease::{Lease, LeaseInner};
 use crate::manager::ManagerInner;
 use crate::node::{Counts, Kept, KeptRecord};
@@ -244,6 +244,13 @@ pub(crate) fn note_success(manager: &ManagerInner, options: &LockOptions, last: 
         .overdue(|| options.overdue_after(last.age, last.due(), manager.quorum.wall_clock.now()));
 }
 
+/// The body of this job is about to run.
+pub(crate) fn started(lease: &LeaseInner) {
+    lease.job_started.get_or_init(|| lease.quorum.runtime.now());
+    InnerJobs::count(true);
+    log::started(lease);
+}
+
 /// The body under this lease has returned.
 pub(crate) fn ended(lease: &LeaseInner) {
     let options = &lease.options;
@@ -259,6 +266,10 @@ pub(crate) fn ended(lease: &LeaseInner) {
         );
     }
     if lease.has_succeeded() {
+        // A job that the database reports as done succeeds without a run.
+        if lease.job_started.get().is_some() {
+            log::succeeded(lease);
+        }
         let due = options.schedule.and_then(Schedule::due);
         lease
             .metrics

@@ -2,7 +2,7 @@
 //! guarded function share it.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use super::inner_jobs::InnerJobs;
 use super::nesting::Nesting;
 use super::no_return::NoReturn;
-use super::renewer::{Renewer, Ticket};
+use super::renewer::{Renewer, Ticket, pause_before_renewal};
 use super::result::{Chosen, FreshResult};
 use super::turns::TransactionSlot;
 use crate::error::{Listed, LockError, NodeVote};
@@ -32,6 +32,8 @@ pub struct LeaseInner {
     pub(crate) options: LockOptions,
     pub(crate) metrics: CallMetrics,
     acquired: Instant,
+    /// When the body of a job started, which can be after a wait for its database.
+    pub(crate) job_started: OnceLock<Instant>,
     /// The fencing token.
     pub(crate) fence: Option<u64>,
     pub(super) permit: u16,
@@ -101,6 +103,7 @@ impl LeaseInner {
             options,
             metrics,
             acquired,
+            job_started: OnceLock::new(),
             fence,
             permit,
             expiry,
@@ -122,7 +125,11 @@ impl LeaseInner {
             nesting: Nesting::here(),
             no_return: NoReturn::default(),
         });
-        let renewal = inner.next_look(inner.options.ttl / 3);
+        let used = inner
+            .options
+            .ttl
+            .saturating_sub(inner.expiry.remaining(acquired));
+        let renewal = inner.next_look(pause_before_renewal(inner.options.ttl, used));
         inner.renewer.add(&inner, renewal.unwrap_or(acquired));
         inner
     }

@@ -26,6 +26,8 @@ struct State {
     /// The names of the inner jobs that have work left.
     open: BTreeMap<Id, &'static str>,
     unlisted: usize,
+    ran: u64,
+    skipped: u64,
     /// The call of this job, if it is inside another one.
     call: Option<InnerCall>,
 }
@@ -86,6 +88,25 @@ impl InnerCall {
 }
 
 impl InnerJobs {
+    /// Counts a job that starts or skips, for the nearest job around this code.
+    pub(crate) fn count(runs: bool) {
+        if let Some(outer) = current::innermost()
+            .as_ref()
+            .and_then(|it| it.jobs().next())
+        {
+            outer.inner_jobs.change(|state| {
+                state.ran += u64::from(runs);
+                state.skipped += u64::from(!runs);
+            });
+        }
+    }
+
+    /// How many inner jobs ran, and how many were already done or not due.
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        let state = self.0.locked();
+        state.as_ref().map_or((0, 0), |it| (it.ran, it.skipped))
+    }
+
     /// The name of an inner job that has work left.
     pub(crate) fn unfinished(&self) -> Option<&'static str> {
         let state = self.0.locked();
@@ -110,7 +131,7 @@ impl InnerJobs {
 
 impl LeaseInner {
     /// The jobs among this lease and the locks around it.
-    fn jobs(&self) -> impl Iterator<Item = &Self> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Self> {
         self.chain().filter(|lease| lease.options.is_job())
     }
 

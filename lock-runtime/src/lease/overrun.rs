@@ -1,21 +1,32 @@
 //! Warns of a job that still holds its lock when its next run is due. Renewals would otherwise hide a run that hangs.
 
+use std::time::Duration;
+
 use super::LeaseInner;
 use crate::quorum::Schedule;
 use crate::telemetry::{STUCK_LINES, report};
 
 impl LeaseInner {
+    /// How long the body of this job has been running.
+    pub(crate) fn run_time(&self) -> Duration {
+        let started = self.job_started.get();
+        started.map_or(Duration::ZERO, |at| self.quorum.runtime.since(*at))
+    }
+
     /// The renewer calls this, so it also works while the body blocks its thread.
     pub(super) fn warn_of_overrun(&self) {
         let is_overdue = match self.options.schedule {
             _ if self.options.max_hold.is_some() => false,
-            Some(Schedule::Every(period)) => self.age() > period,
-            Some(Schedule::Cron(window)) => self.quorum.wall_clock.now() > window.next,
+            Some(Schedule::Every(period)) => self.run_time() > period,
+            // A healthy run that starts late can also pass the next due time.
+            Some(Schedule::Cron(window)) => {
+                self.run_time() > window.period() && self.quorum.wall_clock.now() > window.next
+            }
             Some(Schedule::Tick(_)) | None => false,
         };
         let name = self.options.name;
         if is_overdue && let Some(left_out) = STUCK_LINES.may_log(name, "own run") {
-            let elapsed = self.age();
+            let elapsed = self.run_time();
             report(move || {
                 tracing::warn!(
                     name,

@@ -278,9 +278,10 @@ impl Drop for Task {
 
 /// Returns the lease, and whether too few nodes answered.
 async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
-    let ttl = lease.options.ttl;
+    let (ttl, sent) = (lease.options.ttl, lease.quorum.runtime.now());
     if lease.renew().await {
-        look_again(&lease, ttl / 3);
+        let used = lease.quorum.runtime.since(sent);
+        look_again(&lease, pause_before_renewal(ttl, used));
         return (lease, false);
     }
     let pause = pause_before_retry(ttl, lease.left_for_renewer().unwrap_or_default());
@@ -300,6 +301,11 @@ fn look_again(lease: &LeaseInner, pause: Duration) {
     if !lease.quorum.lifecycle.is_open() {
         lease.release_if_unused();
     }
+}
+
+/// A third of the TTL, or less if a stall has already `used` so much of it that under half would be left by then.
+pub(super) fn pause_before_renewal(ttl: Duration, used: Duration) -> Duration {
+    (ttl / 3).min((ttl / 2).saturating_sub(used))
 }
 
 /// Several attempts fit into the remaining time, but nodes in trouble do not get too many requests.

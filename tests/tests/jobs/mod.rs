@@ -4,6 +4,7 @@ mod closures;
 mod cron;
 mod every;
 mod lead;
+mod log;
 mod methods;
 mod mistakes;
 mod nested;

@@ -172,3 +172,70 @@ async fn a_body_that_blocks_its_thread_is_reported_without_the_renewing_thread()
     end.send(()).unwrap();
     run.await.unwrap().unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_run_that_starts_late_is_not_reported() {
+    logs::capture();
+    TAKES.set(SECOND * 90);
+    set_clock(time("01 00:01") + SECOND * 50);
+    for _ in 0..2 {
+        start_job("late", |lock| lock.cron("*/2 * * * *"));
+    }
+    until("01 00:10").await;
+    assert!(SUCCESSES.get() >= 4);
+    assert_eq!(logged("max_hold"), [""; 0]);
+}
+
+/// The run of 00:01 hangs. The next due time is the last one before a long gap.
+#[tokio::test(start_paused = true)]
+async fn a_hang_is_reported_before_a_long_gap_in_the_schedule_ends() {
+    logs::capture();
+    TAKES.set(DAY);
+    set_clock(time("01 00:01") + SECOND * 30);
+    start_job("gap", |lock| lock.cron("0-2 0 * * *"));
+    start_job("gap", |lock| lock.wait(HOUR).cron("0-2 0 * * *"));
+    until("01 00:04").await;
+    for text in [OWN, OTHER] {
+        assert!(!logged(text).is_empty(), "{text}");
+    }
+}
+
+/// The standby is busy with another job when the lock is released.
+#[tokio::test(start_paused = true)]
+async fn a_holder_with_a_shorter_ttl_is_not_reported_as_crashed() {
+    logs::capture();
+    let old = pod().lock("raised").ttl(TTL / 4).acquire().await.unwrap();
+    let locks = pod();
+    let jobs = [
+        lock(&locks, "raised").every(HOUR),
+        lock(&locks, "other").every(MINUTE),
+    ];
+    TAKES.set(SECOND * 30);
+    spawn(locks.repeat(move || {
+        let jobs = jobs.clone();
+        async move {
+            for job in jobs {
+                drop(job.run(|_| work()).await);
+            }
+        }
+    }));
+    sleep(SECOND * 70).await;
+    drop(old);
+    sleep(MINUTE * 2).await;
+    assert!(locks.inspect("raised").await.unwrap().last_run.is_some());
+    assert_eq!(logged(EXPIRED), [""; 0]);
+}
+
+/// The runbook pauses a job by holding its lock.
+#[tokio::test(start_paused = true)]
+async fn a_paused_job_catches_up_on_its_last_due_time_only() {
+    logs::capture();
+    let pause = lock(&pod(), "paused").acquire().await.unwrap();
+    start_job("paused", |lock| lock.cron("*/5 * * * *"));
+    until("01 00:12").await;
+    drop(pause);
+    until("01 00:14").await;
+    assert_eq!(begun(), ["01 00:12"]);
+    assert_eq!(logged("job missed").len(), 2);
+    assert!(!logged(OTHER).is_empty() && logged(EXPIRED).is_empty());
+}

@@ -6,6 +6,7 @@ mod default_ttl;
 mod drop_order;
 mod hold_at_least;
 mod inside_others;
+mod late_start;
 mod pause;
 mod renewal;
 mod shutdown;

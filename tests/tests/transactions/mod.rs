@@ -2,6 +2,7 @@
 
 mod cards;
 mod durability;
+mod outage;
 mod rule;
 mod support;
 mod ticks;

@@ -15,6 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -90,9 +91,12 @@ impl LockManager {
     /// The closure may await several jobs, but must not spawn them. Give a long job its own `repeat`, so that it does not
     /// delay the others.
     ///
-    /// A job whose `database` is down is skipped during its backoff, so a `?` after it does not block later jobs. It is retried
-    /// only after those have finished. Each such failure costs an extra call of the closure, so if you have hundreds of jobs,
-    /// such as one per tenant, nest them in one outer job.
+    /// **The jobs have no guaranteed order**, because one that is skipped returns `Ok`. Put dependent steps into one job.
+    ///
+    /// A job whose `database` is down holds up the jobs after its `?` for two minutes, or less if a job's period or catch-up
+    /// window is short. After that it is skipped during its backoff, and retried only after they have finished. Each such
+    /// failure costs an extra call of the closure and a database connection, so if you have dozens of jobs, such as one per
+    /// tenant, make them inner jobs of one outer job. A job whose catch-up window closes while it is held up misses that run.
     #[doc(alias = "scheduler")]
     pub fn repeat<F, Fut>(&self, call: F) -> Repeat
     where
@@ -154,6 +158,7 @@ impl LockManager {
             plans: HashMap::new(),
             invalid_keys: InvalidKeys::default(),
             knows_all_jobs: false,
+            grace_end: None,
             backoff: plan::backoff(),
         };
         let work = repeating.run(call).inspect(|ended| {
@@ -180,6 +185,9 @@ impl Repeat {
     ///
     /// Attempts are counted separately for each job, and spread over the `catch_up` window or the period. The first attempt
     /// is always made, even if `attempts` is zero.
+    ///
+    /// Each process counts its own attempts, so `attempts(1)` still runs a failing job once per replica. To prevent that, see
+    /// "A job that must not be retried" in `docs/cron.md`.
     pub fn attempts(self, attempts: u32) -> Self {
         self.attempts.store(attempts, Ordering::Relaxed);
         self
@@ -231,6 +239,8 @@ struct Repeating {
     invalid_keys: InvalidKeys,
     /// A call has ended without a failed run. Until then, a `?` may hide further jobs.
     knows_all_jobs: bool,
+    /// During a database outage, later jobs may overtake from this time on.
+    grace_end: Option<Instant>,
     backoff: Backoff,
 }
 
@@ -262,8 +272,10 @@ impl Repeating {
             let met_outage = failure.is_some()
                 && reports.len() > reached_in_outage
                 && reports.values().any(JobReport::waits_for_database);
-            reached_in_outage = if met_outage { reports.len() } else { 0 };
+            let reached = reports.len();
             let wakes = self.plan(reports, failure).await;
+            let met_outage = !self.keep_order() && met_outage;
+            reached_in_outage = if met_outage { reached } else { 0 };
             if !met_outage {
                 for pause in self
                     .plans
@@ -289,6 +301,20 @@ impl Repeating {
                 .await?;
         }
         Ok(())
+    }
+
+    /// At the start of a database outage, the failing job is retried instead of skipped. Returns whether that still applies.
+    /// All jobs share one grace period, because separate ones would add up.
+    fn keep_order(&mut self) -> bool {
+        let now = self.locks.inner.quorum.runtime.now();
+        let is_down = self.plans.values().any(|plan| plan.lacks_database);
+        let end = || now.checked_add(self.plans.values().map(|plan| plan.grace).min()?);
+        self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);
+        let keeps_order = self.grace_end.is_some_and(|end| now < end);
+        for plan in self.plans.values_mut() {
+            plan.pause.take_if(|pause| keeps_order && pause.gives_way);
+        }
+        keeps_order
     }
 
     fn is_open(&self) -> bool {

@@ -25,6 +25,9 @@ pub(super) fn backoff() -> Backoff {
     Backoff::new(Duration::from_millis(100), Duration::from_secs(10))
 }
 
+/// The longest time for which a database outage holds up the later jobs of a closure.
+const MAX_GRACE: Duration = Duration::from_secs(120);
+
 /// The reason for the next call.
 pub(super) enum Wake {
     Due(SystemTime),
@@ -70,6 +73,10 @@ pub(super) struct Plan {
     pub(super) pause: Option<Pause>,
     /// How many calls in a row have not reached the job.
     pub(super) unreached: u32,
+    /// The job has work left, because its database was down.
+    pub(super) lacks_database: bool,
+    /// How long a database outage may hold up this job without making it miss a run.
+    pub(super) grace: Duration,
     failures: Option<Failures>,
     missed: Missed,
     backoff: Backoff,
@@ -84,6 +91,8 @@ impl Plan {
         Self {
             pause: None,
             unreached: 0,
+            lacks_database: false,
+            grace: MAX_GRACE,
             failures: None,
             missed: Missed::default(),
             backoff: backoff(),
@@ -128,6 +137,7 @@ impl Plan {
         failure: Option<&str>,
     ) -> Wake {
         let wake = self.next_call(report, attempts, failure).await;
+        self.track_outage(report, wake.as_ref());
         self.end_request(report);
         self.announce(report, wake.as_ref());
         let has_skipped = matches!(
@@ -139,6 +149,19 @@ impl Plan {
             self.backoff = backoff();
         }
         wake.unwrap_or_else(|| self.back_off(report))
+    }
+
+    fn track_outage(&mut self, report: &JobReport, wake: Option<&Wake>) {
+        // A skip says nothing about the database, unless the catch-up window has closed.
+        let is_undecided = matches!(report.acquired, Err(NotAcquired::Refused(_)))
+            && !matches!(wake, Some(Wake::Due(_)));
+        self.lacks_database = report.waits_for_database() || self.lacks_database && is_undecided;
+        let clock = &report.manager.quorum.wall_clock;
+        self.grace = MAX_GRACE.min(match report.options.schedule {
+            Some(Schedule::Cron(window)) if self.lacks_database => clock.until(window.closes) / 4,
+            Some(Schedule::Cron(window)) => span(window.due, window.closes) / 4,
+            schedule => schedule.and_then(Schedule::period).unwrap_or(MAX_GRACE),
+        });
     }
 
     /// `None`: an outage or a wrong clock, which is in the log already.
@@ -226,8 +249,13 @@ impl Plan {
         let parts = attempts.saturating_sub(attempt).saturating_add(1);
         let until = later(now, end.saturating_duration_since(now) / parts);
         let (name, error) = (report.options.name, failure.unwrap_or("unknown"));
-        tracing::error!(name, error, attempt, attempts, "job failed");
         let takeover = later(now, head_start(report, quorum.wall_clock.now()));
+        let retry = if until.max(takeover) < end {
+            Utc(after(quorum.wall_clock.now(), until.max(takeover) - now)).to_string()
+        } else {
+            "none: this process has given up until the job is due again".to_owned()
+        };
+        tracing::error!(name, error, attempt, attempts, retry, "job failed");
         let (until, wake) = match schedule {
             // The two clocks never agree exactly, so the pause lasts longer than the window.
             Schedule::Cron(window) if parts == 1 => (
@@ -271,16 +299,20 @@ impl Plan {
         Wake::At(until)
     }
 
-    /// Logs the next due time once.
+    /// Logs the time of the next run or retry, once.
     fn announce(&mut self, report: &JobReport, wake: Option<&Wake>) {
         let quorum = &report.manager.quorum;
         let next = match (report.options.schedule, wake) {
             _ if self.is_announced => return,
-            (Some(Schedule::Cron(window)), _) => window.next,
             (_, Some(Wake::At(at))) => after(
                 quorum.wall_clock.now(),
                 at.saturating_duration_since(quorum.runtime.now()),
             ),
+            // During an outage, the current due time is still to run.
+            (Some(Schedule::Cron(window)), None) if window.is_open(quorum.wall_clock.now()) => {
+                return;
+            }
+            (Some(Schedule::Cron(window)), _) => window.next,
             _ => return,
         };
         self.is_announced = true;

@@ -47,6 +47,13 @@ pub(crate) struct Window {
     pub(crate) after_next: SystemTime,
 }
 
+impl Window {
+    /// The shorter of the next two intervals, so that a gap such as a weekend does not count.
+    pub(crate) fn period(&self) -> Duration {
+        span(self.due, self.next).min(span(self.next, self.after_next))
+    }
+}
+
 /// Identifies one run of a job: a timestamp or a non-negative integer that increases from run to run.
 ///
 /// Convert other timestamp types, such as `chrono`'s `DateTime`, to [`SystemTime`] first.

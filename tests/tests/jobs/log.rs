@@ -1,0 +1,115 @@
+//! The log tells an operator whether a job ran, and what happens after a failure.
+
+use super::pods::*;
+use lock_runtime::LockError;
+use lock_tests::logs;
+use tokio::spawn;
+
+#[track_caller]
+fn assert_logged(message: &str, expected: &[&[&str]]) {
+    let lines = logged(&format!("message={message}"));
+    assert_eq!(lines.len(), expected.len(), "{lines:#?}");
+    for (line, parts) in lines.iter().zip(expected) {
+        assert!(
+            parts.iter().all(|part| line.contains(part)) && !line.contains("secret"),
+            "{line}: {parts:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cron_run_is_logged_on_the_replica_that_runs_it() {
+    logs::capture();
+    set_clock(time("01 03:20"));
+    start(|locks| {
+        let job = locks.lock("secret").name("billing").cron("0 3 * * *");
+        spawn(locks.repeat(move || job.clone().run(|_| work())))
+    });
+    until("02 12:00").await;
+    let (first, second) = ("due=2025-01-01T03:00:00Z", "due=2025-01-02T03:00:00Z");
+    assert_logged(
+        "job started",
+        &[
+            &[
+                "INFO",
+                "billing",
+                first,
+                "late catch-up without an earlier record",
+            ],
+            &[second, "on schedule"],
+        ],
+    );
+    assert_logged(
+        "job succeeded",
+        &[&["INFO", "billing", first, "took=1s"], &[second]],
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_period_is_due_when_the_last_one_ends_and_short_ones_log_at_debug() {
+    logs::capture();
+    let hourly = pod().lock("secret").every(HOUR);
+    hourly.clone().run(|_| work()).await.unwrap();
+    until("01 01:30").await;
+    hourly.run(|_| work()).await.unwrap();
+    pod()
+        .lock("a")
+        .every(SECOND * 59)
+        .run(|_| work())
+        .await
+        .unwrap();
+    pod()
+        .lock("b")
+        .cron("*/10 * * * * *")
+        .run(|_| work())
+        .await
+        .unwrap();
+    assert_logged(
+        "job started",
+        &[
+            &["INFO", "no earlier record"],
+            &["INFO", "T01:00:00Z", "late catch-up"],
+            &["DEBUG"],
+            &["DEBUG"],
+        ],
+    );
+    assert_logged(
+        "job succeeded",
+        &[&["INFO"], &["INFO", "T01:00:00Z"], &["DEBUG"], &["DEBUG"]],
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_success_counts_its_inner_jobs() {
+    logs::capture();
+    let outer = pod().lock("all").every(DAY).run(|_| async {
+        for _ in 0..20 {
+            drop(pod().lock("no tenant").every(DAY).run(|_| work()).await);
+        }
+        pod().lock("not a job").run(|_| work()).await?;
+        Ok::<_, LockError>(())
+    });
+    outer.await.unwrap().unwrap();
+    assert_logged(
+        "job succeeded",
+        &[&["DEBUG"], &["INFO", "inner_ran=1 inner_skipped=19"]],
+    );
+    assert_eq!(logged("WARN"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_says_when_this_process_retries() {
+    logs::capture();
+    set_clock(time("01 03:00"));
+    PANICS.set(u32::MAX);
+    let locks = pod();
+    let job = locks.lock("secret").cron("0 3 * * *");
+    spawn(locks.repeat(move || job.clone().run(|_| work())));
+    until("01 12:00").await;
+    assert_logged(
+        "job failed",
+        &[&["01T03:20:00Z"], &["01T03:40:00Z"], &["given up"]],
+    );
+    assert_logged("job scheduled", &[&["01T03:20:00Z"]]);
+    assert_logged("job succeeded", &[]);
+}
