@@ -447,7 +447,8 @@ impl fmt::Display for Inspection {
             writeln!(f, "other permits: unknown: {error}")?;
         }
         if let Some(last_run) = &self.last_run {
-            writeln!(f, "last run: {last_run}, by {}", last_run.owner)?;
+            let next = last_run.next_due_text();
+            writeln!(f, "last run: {last_run}, by {}{next}", last_run.owner)?;
         }
         if let Some(result) = &self.result {
             writeln!(f, "stored result: {result}")?;

@@ -39,6 +39,8 @@ pub struct Listing {
     /// The nodes that did not respond, with their reasons. They are a minority, unless the list came from
     /// [`WithDatabase`](crate::WithDatabase).
     pub failed_nodes: Vec<NodeVote>,
+    /// Whether a majority of the nodes was searched. If not, only the entries from the database are complete.
+    pub has_quorum: bool,
 }
 
 /// The receipts in the table, by their keys with the prefix.
@@ -62,7 +64,7 @@ pub(crate) async fn list(
     receipts: Option<Receipts>,
 ) -> Result<Listing, LockError> {
     let pattern = pattern(quorum, start)?;
-    let needed = receipts.as_ref().map_or(quorum.majority(), |_| 0);
+    let has_database = receipts.is_some();
     let receipts = receipts.unwrap_or_default();
     let scan = Arc::new(Scan {
         start: [&quorum.prefix, start].concat(),
@@ -79,7 +81,7 @@ pub(crate) async fn list(
         }
     };
     let (reason, votes) = match quorum.runtime.run_to_end(work).await.flatten() {
-        Some(listing) if quorum.nodes().len() - listing.failed_nodes.len() >= needed => {
+        Some(listing) if listing.has_quorum || has_database => {
             return Ok(listing);
         }
         Some(listing) => (
@@ -161,6 +163,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
         locks,
         is_truncated,
         failed_nodes: failed.collect(),
+        has_quorum: errors.iter().filter(|it| it.is_none()).count() >= quorum.majority(),
     }
 }
 
@@ -216,7 +219,7 @@ fn cells(key: String, status: &LockStatus, last_run: String) -> [String; 5] {
 fn last_run(lock: &Inspection) -> String {
     let last = match (&lock.last_run, &lock.doubt) {
         (_, Some(doubt)) => format!("in doubt: {doubt}"),
-        (Some(run), _) => format!("{run}, by {}", name(&run.owner)),
+        (Some(run), _) => format!("{run}, by {}{}", name(&run.owner), run.next_due_text()),
         _ if is_unreadable(lock) => "unreadable".to_owned(),
         _ => none(),
     };

@@ -1,7 +1,7 @@
 //! The output of `--json`. Fields may be added. Any other change needs a new version.
 
 use std::fmt::{Debug, Write};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lock_runtime::{Inspection, Listing, LockOwner, LockStatus, ReceiptKind, Report};
 use serde_json::{Value, json};
@@ -77,6 +77,8 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             "holder": run.owner.label(),
             "tick": run.tick,
             "due_in_ms": run.due_in.map(millis),
+            "next_due_ms": run.next_due.and_then(|due| due.duration_since(UNIX_EPOCH).ok()).map(millis),
+            "next_due_passed": run.next_due.map(|due| due <= SystemTime::now()),
         })),
         "run_requested_ms": lock.run_requested.map(millis),
         "receipt": lock.receipt.map(ReceiptKind::name),

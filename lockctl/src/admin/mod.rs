@@ -89,13 +89,18 @@ pub(crate) async fn list(
             ),
         )
     })?;
+    let nothing = if listing.has_quorum {
+        "no held lock and no last run"
+    } else {
+        warn(
+            "Redis was not searched, because too few nodes responded; held locks and last runs may be missing",
+        );
+        "in the database, no job run and no in-doubt key"
+    };
     if format.json {
         print(&json::listing(&listing, &prefix))?;
     } else if listing.locks.is_empty() {
-        warn(&format!(
-            "no held lock and no last run begins with {:?}",
-            prefix + start
-        ));
+        warn(&format!("{nothing} begins with {:?}", prefix + start));
     } else {
         print(&listing.to_string())?;
     }

@@ -6,6 +6,7 @@ mod admin;
 mod database;
 mod database_url;
 mod faults;
+mod jobs;
 mod list;
 mod permits;
 mod rerun;

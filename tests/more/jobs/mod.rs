@@ -2,4 +2,5 @@
 
 mod recipes {
     mod billing;
+    mod no_retry;
 }

@@ -3,18 +3,19 @@
 use lock_runtime::LockManager;
 use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Disk, Fleet, Postgres, eventually, eventually_async};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 include!("tenants.rs");
 
-/// 03:00 on 1 January 2025.
-const DUE: u64 = 1_735_700_400;
+/// 03:00 on 1 January 2025 in Berlin.
+const DUE: u64 = 1_735_696_800;
 
-const BILLED: &str = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM invoices";
+const BILLED: &str = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM debits";
 
 fn five_tenants() -> Postgres {
     let postgres = Postgres::start();
     postgres.query("CREATE TABLE tenants AS SELECT generate_series(1, 5) AS id");
-    postgres.query("ALTER TABLE tenants ADD PRIMARY KEY (id); CREATE TABLE invoices (tenant int REFERENCES tenants)");
+    postgres.query("ALTER TABLE tenants ADD PRIMARY KEY (id); CREATE TABLE invoices (tenant int REFERENCES tenants, day date NOT NULL, UNIQUE (tenant, day))");
+    postgres.query("CREATE TABLE debits (tenant int)");
     postgres.query(lock_runtime::transaction::CREATE_TABLE);
     postgres
 }
@@ -30,12 +31,8 @@ impl Drop for FastForward {
     }
 }
 
-async fn write_invoice(
-    tx: &mut sqlx::PgConnection,
-    tenant: i32,
-    _: SystemTime,
-) -> anyhow::Result<()> {
-    let insert = sqlx::query("INSERT INTO invoices VALUES ($1)");
+async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
+    let insert = sqlx::query("INSERT INTO debits VALUES ($1)");
     insert.bind(tenant).execute(tx).await?;
     let is_broken = IS_BROKEN.try_get().unwrap_or(false);
     match tenant {
@@ -56,10 +53,21 @@ async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
     let db = PgPool::connect(&postgres.url()).await.unwrap();
     let locks = LockManager::in_memory_at(UNIX_EPOCH + Duration::from_secs(DUE));
     let run = |is_broken| IS_BROKEN.scope(is_broken, locks.scope(bill_all(db.clone())));
-    let error = run(true).await.unwrap_err();
-    assert!(error.to_string().contains("max_hold"), "{error}");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(file.reopen().unwrap())
+        .init();
+    let is_logged = |parts: [&str; 2]| {
+        let log = std::fs::read_to_string(&file).unwrap();
+        log.lines()
+            .any(|line| parts.iter().all(|part| line.contains(part)))
+    };
+    run(true).await.unwrap_err();
+    assert!(is_logged(["tenant=2", "max_hold"]) && is_logged(["tenant=4", "no address"]));
     assert_eq!(postgres.query(BILLED), "1 3 5");
     run(false).await.unwrap();
+    assert!(is_logged(["job succeeded", "inner_ran=2 inner_skipped=3"]));
     assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
 }
 
@@ -82,6 +90,40 @@ async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
     let _: i64 = fleet.servers()[0].command(&["PEXPIRE", "cron:billing", "1"]);
     let _second = replica("none");
     assert_billed_once(&fleet, &postgres).await;
+}
+
+/// 00:30 in Berlin is still the previous day in UTC.
+#[tokio::test]
+async fn moving_the_schedule_in_either_direction_debits_once_a_day() {
+    let postgres = five_tenants();
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    let fleet = Fleet::start(1);
+    for (day, times) in (0..).zip([[(3, 0), (3, 15)], [(3, 15), (3, 0)], [(0, 30), (3, 0)]]) {
+        for (hour, minute) in times {
+            let now = UNIX_EPOCH + Duration::from_secs(DUE + day * 86_400 + 20 * 60);
+            let builder = lock_tests::patient_builder().node(fleet.lock_nodes());
+            let locks = builder.wall_clock(move || now).build().unwrap();
+            let job = locks
+                .lock("cron:billing")
+                .cron(&*format!("{minute} {hour} * * *"));
+            let job = job.zone("Europe/Berlin").catch_up(Duration::MAX);
+            match locks
+                .scope(job.run(async |lease| bill(&db, 1, lease.due().unwrap()).await))
+                .await
+            {
+                Ok(billed) => billed.unwrap(),
+                Err(error) => assert!(error.is_already_done(), "{error}"),
+            }
+            assert_eq!(
+                postgres.query("SELECT count(*) FROM debits"),
+                (day + 1).to_string()
+            );
+        }
+    }
+    assert_eq!(
+        postgres.query("SELECT min(day), max(day) FROM invoices"),
+        "2025-01-01|2025-01-03"
+    );
 }
 
 /// A replica whose clock starts at the due time.

@@ -1,19 +1,30 @@
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 use lock_runtime::distributed_lock;
 use sqlx::PgPool;
 
-#[distributed_lock(key = "cron:billing", ttl = "10s", cron = "0 3 * * *", lease = lease)]
+#[distributed_lock(key = "cron:billing", ttl = "10s", cron = "0 3 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn bill_all(db: PgPool) -> anyhow::Result<()> {
     let night = lease.due().expect("a cron job has a due time");
-    let mut outcome = Ok(());
+    let mut failed = 0;
     for tenant in sqlx::query_scalar("SELECT id FROM tenants ORDER BY id").fetch_all(&db).await? {
         // If one tenant fails or hangs, the others still get their invoices.
-        outcome = outcome.and(bill(&db, tenant, night).await);
+        if let Err(error) = bill(&db, tenant, night).await {
+            tracing::error!(tenant, "billing failed: {error:#}");
+            failed += 1;
+        }
     }
-    outcome
+    anyhow::ensure!(failed == 0, "billing failed for {failed} tenants");
+    Ok(())
 }
 
 #[distributed_lock(key = "billing:{tenant}", ttl = "10s", max_hold = "5m", tick = night, database = db, transaction = tx)]
 async fn bill(db: &PgPool, tenant: i32, night: SystemTime) -> anyhow::Result<()> {
-    write_invoice(tx, tenant, night).await
+    // The time zone must be that of the job.
+    let invoice = sqlx::query("INSERT INTO invoices (tenant, day)
+        VALUES ($1, (to_timestamp($2) AT TIME ZONE 'Europe/Berlin')::date) ON CONFLICT (tenant, day) DO NOTHING");
+    let invoice = invoice.bind(tenant).bind(night.duration_since(UNIX_EPOCH)?.as_secs_f64());
+    if invoice.execute(&mut *tx).await?.rows_affected() == 1 {
+        debit(tx, tenant).await?;
+    }
+    Ok(())
 }

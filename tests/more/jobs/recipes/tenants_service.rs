@@ -1,16 +1,12 @@
 //! A replica that runs the recipe for tenants. Its clock starts at `NOW`, in seconds. It hangs at the tenant `HANGS_AT`.
 
 use std::env::var;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 include!("tenants.rs");
 
-async fn write_invoice(
-    tx: &mut sqlx::PgConnection,
-    tenant: i32,
-    _: SystemTime,
-) -> anyhow::Result<()> {
-    let insert = sqlx::query("INSERT INTO invoices VALUES ($1)");
+async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
+    let insert = sqlx::query("INSERT INTO debits VALUES ($1)");
     insert.bind(tenant).execute(tx).await?;
     if var("HANGS_AT") == Ok(tenant.to_string()) {
         println!("hanging");

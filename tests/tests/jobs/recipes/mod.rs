@@ -10,6 +10,7 @@ fn the_page_prints_these_recipes() {
         include_str!("leader.rs"),
         include_str!("month.rs"),
         include_str!("../../../more/jobs/recipes/tenants.rs"),
+        include_str!("../../../more/jobs/recipes/mailing.rs"),
     ] {
         assert!(page.contains(recipe), "{recipe}");
     }

@@ -1,0 +1,114 @@
+//! What an operator sees of last night, and the procedures for pausing and moving a job.
+
+use std::time::{Duration, SystemTime};
+
+use lock_runtime::{LockError, LockManager};
+use lock_tests::processes::Peer;
+use lock_tests::{DEADLINE, eventually, patient_builder};
+
+use crate::site::Site;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+fn service(site: &Site, now: SystemTime) -> LockManager {
+    let builder = patient_builder().nodes(&site.fleet.lock_nodes());
+    builder
+        .prefix("shop:")
+        .wall_clock(move || now)
+        .build()
+        .unwrap()
+}
+
+async fn invoices(locks: &LockManager, wait: Duration) -> Result<(), LockError> {
+    let job = locks.lock("cron:invoices").wait(wait).cron("0 3 * * *");
+    job.zone("Europe/Berlin")
+        .catch_up(2 * DAY)
+        .run(|_| async {})
+        .await
+}
+
+fn printed(page: &str) -> &str {
+    let start = page.find("lockctl run --key cron:invoices").unwrap();
+    page[start..].lines().next().unwrap()
+}
+
+#[tokio::test]
+async fn a_due_time_without_a_success_is_shown() {
+    let site = Site::start(1);
+    invoices(&service(&site, SystemTime::now() - 2 * DAY), DEADLINE)
+        .await
+        .unwrap();
+    site.assert(
+        "lockctl run --key leap --cron '0 0 29 2 *' --catch-up 3000d -- true",
+        0,
+    );
+    for (key, text, has_passed) in [
+        ("cron:invoices", "no success recorded for 2", true),
+        ("leap", "next due 2", false),
+    ] {
+        for command in ["list", "inspect"] {
+            let (output, _) = site.assert(&format!("lockctl {command} {key}"), 0);
+            assert!(
+                output.contains(text) && !output.contains("fail"),
+                "{output}"
+            );
+        }
+        let run = &site.json(&format!("inspect {key}"), 0)["last_run"];
+        assert_eq!(run["next_due_passed"], has_passed);
+        assert!(run["next_due_ms"].as_u64() > run["tick"].as_u64());
+    }
+}
+
+#[test]
+fn a_list_without_redis_says_so_first() {
+    let (site, postgres) = (Site::start(1), crate::database::with_receipts());
+    site.fleet.servers()[0].kill();
+    for start in ["job", "nothing"] {
+        let (output, _) = site.assert(
+            &format!("lockctl --database '{}' list {start} 2>&1", postgres.url()),
+            0,
+        );
+        assert!(
+            output
+                .lines()
+                .next()
+                .unwrap()
+                .contains("Redis was not searched"),
+            "{output}"
+        );
+        assert!(!output.contains("no held lock"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn a_paused_job_runs_after_the_pause_is_ended() {
+    let site = Site::start(1);
+    let locks = service(&site, SystemTime::now() - DAY);
+    let command = printed(include_str!("../../../deploy/runbook.md"));
+    let _pause = Peer::start(site.shell(&format!("exec {command}")));
+    eventually(DEADLINE, "the job is paused", || {
+        site.fleet.nodes_with("shop:cron:invoices") == 1
+    })
+    .await;
+    assert!(
+        invoices(&locks, Duration::ZERO)
+            .await
+            .unwrap_err()
+            .is_busy()
+    );
+    site.assert("lockctl release cron:invoices --yes", 0);
+    invoices(&locks, 4 * DEADLINE).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_moved_job_skips_the_run_that_its_old_scheduler_made() {
+    let site = Site::start(1);
+    let locks = service(&site, SystemTime::now() - Duration::from_secs(5));
+    site.assert(printed(include_str!("../../../docs/cron.md")), 0);
+    assert!(
+        invoices(&locks, DEADLINE)
+            .await
+            .unwrap_err()
+            .is_already_done()
+    );
+}
