@@ -79,3 +79,23 @@ tests:
       - alertname: PaymentOpenTooLong
         eval_time: 22m
         exp_alerts: []
+
+  - name: an overdue order fires one alert for all replicas
+    interval: 1m
+    input_series:
+      - series: checkout_overdue_orders{job="checkout", instance="a"}
+        values: "0 0 1 1 0"
+      - series: checkout_overdue_orders{job="checkout", instance="b"}
+        values: "0 0 1 1 0"
+    alert_rule_test:
+      - alertname: CheckoutOrdersOverdue
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: checkout}
+            exp_annotations:
+              summary: "checkout: an order is still open five minutes after it expired"
+              description: "The recovery job cannot close the order, and the card may have been charged. Search the log for 'order is still open'."
+              runbook_url: https://example.com/deploy/runbook.md#checkoutordersoverdue
+      - alertname: CheckoutOrdersOverdue
+        eval_time: 4m
+        exp_alerts: []

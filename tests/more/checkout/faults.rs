@@ -20,7 +20,7 @@ async fn an_error_that_is_not_about_the_card_is_never_a_decline() {
             Fault::Reject("payment_intent_unexpected_state"),
             409,
         ),
-        ("retrieve", FailRequest, 502),
+        ("retrieve", FailRequest, 200),
     ] {
         for retries in [true, false] {
             let order = shop.place().await;
@@ -84,6 +84,10 @@ async fn sigkill_at_each_step_of_a_payment_loses_nothing() {
     for step in requests.chain(triggers) {
         for retries in [true, false] {
             let order = shop.place().await;
+            if step.0 == "retrieve" {
+                // Only a confirm without a usable response is followed by a retrieve.
+                shop.stripe.plan(order, "confirm", FailResponse);
+            }
             kill_at(&shop, &mut replica, order, step).await;
             retried.extend(retries.then_some(order));
         }
@@ -237,7 +241,7 @@ mod heavy {
             if number.is_multiple_of(5) {
                 tokio::time::sleep(Duration::from_millis(fastrand::u64(..200))).await;
                 shop.expire(order).await;
-                shop.read(2, order).await;
+                shop.try_read(2, order).await;
             }
         };
         tokio::join!(

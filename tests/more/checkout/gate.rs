@@ -23,6 +23,8 @@ pub(super) enum Fault {
     FailResponse,
     /// It gets a 400 with this error code, and is not executed.
     Reject(&'static str),
+    /// It gets this status, and is not executed.
+    Status(u16),
     /// `create` also confirms, as a client would that ignored the first rule of the protocol.
     ConfirmAtOnce,
 }
@@ -88,7 +90,7 @@ impl Gate {
         let mut intents = Vec::new();
         for (id, _) in all.iter().filter(|(_, of)| **of == order) {
             let path = format!("/v1/payment_intents/{id}");
-            intents.push(self.call("GET", &path).await.1);
+            intents.push(self.call("GET", &path, String::new()).await.1);
         }
         intents
     }
@@ -97,15 +99,23 @@ impl Gate {
     pub(super) async fn authenticate(&self, reply: &Value, result: &str) -> bool {
         let secret = reply["client_secret"].as_str().unwrap();
         let path = format!("/fake/3ds/{secret}/{result}");
-        self.call("POST", &path).await.0 == 200
+        self.call("POST", &path, String::new()).await.0 == 200
     }
 
-    async fn call(&self, method: &str, path: &str) -> (StatusCode, Value) {
+    pub(super) async fn token(&self, card: &str) -> String {
+        let path = "/v1/test_helpers/confirmation_tokens";
+        let (_, token) = self
+            .call("POST", path, format!("payment_method={card}"))
+            .await;
+        token["id"].as_str().unwrap().to_owned()
+    }
+
+    async fn call(&self, method: &str, path: &str, body: String) -> (StatusCode, Value) {
         let request = Request::builder().method(method).uri(path);
         let request = request
             .header("authorization", format!("Bearer {API_KEY}"))
-            .header("stripe-version", "2024-06-20");
-        self.execute(request.body(Body::empty()).unwrap()).await
+            .header("stripe-version", "2026-12-16.endive");
+        self.execute(request.body(Body::from(body)).unwrap()).await
     }
 
     async fn execute(&self, request: Request) -> (StatusCode, Value) {
@@ -146,6 +156,10 @@ async fn serve(State(gate): State<Gate>, head: http::request::Parts, mut body: S
         match fault {
             Some(Fault::HoldRequest) => gate.hold(order).await,
             Some(Fault::FailRequest) => return failure,
+            Some(Fault::Status(status)) => {
+                let error = json!({"error": {"type": "invalid_request_error"}});
+                return (status.try_into().unwrap(), Json(error));
+            }
             Some(Fault::Reject(code)) => {
                 let error = json!({"error": {"type": "invalid_request_error", "code": code}});
                 return (StatusCode::BAD_REQUEST, Json(error));

@@ -9,6 +9,8 @@ mod faults;
 mod flows;
 mod gate;
 mod inputs;
+mod operations;
+mod rate_limit;
 mod shop;
 
 const VISA: &str = "pm_card_visa";

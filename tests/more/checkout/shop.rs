@@ -25,6 +25,12 @@ pub(super) fn service(postgres: &Postgres, port: &ReservedPort) -> Command {
     command
 }
 
+pub(super) async fn listening(command: Command) -> Peer {
+    let mut replica = Peer::start(command);
+    assert!(replica.line().await.starts_with("listening on"));
+    replica
+}
+
 pub(super) struct Shop {
     pub(super) stripe: Gate,
     pub(super) fleet: Fleet,
@@ -55,6 +61,10 @@ impl Shop {
     }
 
     pub(super) async fn replica(&self, number: usize) -> Peer {
+        listening(self.command(number)).await
+    }
+
+    pub(super) fn command(&self, number: usize) -> Command {
         let [api, metrics] = &self.ports[number];
         let mut command = service(&self.postgres, api);
         command.envs([
@@ -65,9 +75,7 @@ impl Shop {
             ("STRIPE_API_KEY", API_KEY),
             ("STRIPE_WEBHOOK_SECRET", WEBHOOK_SECRET),
         ]);
-        let mut replica = Peer::start(command);
-        assert!(replica.line().await.starts_with("listening on"));
-        replica
+        command
     }
 
     pub(super) fn request(&self, replica: usize, method: Method, path: &str) -> RequestBuilder {
@@ -86,12 +94,12 @@ impl Shop {
     /// Dropping the future disconnects.
     pub(super) async fn try_pay(&self, replica: usize, order: i64, card: &str) -> Reply {
         let request = self.request(replica, Method::POST, &format!("/orders/{order}/pay"));
-        send(
-            request
-                .bearer_auth(7)
-                .json(&json!({"payment_method": card})),
-        )
-        .await
+        let field = if card.starts_with("ctoken_") {
+            "confirmation_token"
+        } else {
+            "payment_method"
+        };
+        send(request.bearer_auth(7).json(&json!({field: card}))).await
     }
 
     /// Repeats the request while the order is locked.
@@ -102,15 +110,27 @@ impl Shop {
         .await
     }
 
+    /// Polls until the status is known.
     pub(super) async fn read(&self, replica: usize, order: i64) -> Reply {
+        eventually_async(4 * DEADLINE, "the order is not pending", || async {
+            Some(self.try_read(replica, order).await).filter(|reply| reply.1["status"] != "pending")
+        })
+        .await
+    }
+
+    pub(super) async fn try_read(&self, replica: usize, order: i64) -> Reply {
         let request = self.request(replica, Method::GET, &format!("/orders/{order}"));
         send(request.bearer_auth(7)).await
     }
 
     /// Sends a signed event that claims success, whatever the intent's status is.
     pub(super) async fn webhook(&self, replica: usize, order: i64) -> Reply {
-        let id = &self.stripe.intents(order).await[0]["id"];
-        let object = json!({"id": id, "status": "succeeded"});
+        self.succeeded(replica, self.stripe.intents(order).await.remove(0))
+            .await
+    }
+
+    pub(super) async fn succeeded(&self, replica: usize, mut object: Value) -> Reply {
+        object["status"] = json!("succeeded");
         let event = json!({"type": "payment_intent.succeeded", "data": {"object": object}});
         let request = self.request(replica, Method::POST, "/webhook");
         let request = request.header("stripe-signature", sign(&event.to_string()));

@@ -249,6 +249,14 @@ spec:
             summary: "{{ $labels.job }}: a payment has been open for over ten minutes"
             description: "The recovery job has not been able to finish the payment, and the card may have been charged. Search the log for 'payment is still open'."
             runbook_url: https://example.com/deploy/runbook.md#paymentopentoolong
+        - alert: CheckoutOrdersOverdue
+          expr: max by (namespace, job) (checkout_overdue_orders) > 0
+          labels:
+            severity: ticket
+          annotations:
+            summary: "{{ $labels.job }}: an order is still open five minutes after it expired"
+            description: "The recovery job cannot close the order, and the card may have been charged. Search the log for 'order is still open'."
+            runbook_url: https://example.com/deploy/runbook.md#checkoutordersoverdue
     - name: lock-jobs
       rules:
         - alert: LockJobOverdue

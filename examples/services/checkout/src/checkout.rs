@@ -12,18 +12,24 @@ use sqlx::query;
 
 use crate::order::{Order, Outcome, State};
 use crate::shop::{Shop, fulfil, release};
-use crate::stripe::Status;
+use crate::stripe::{Intent, Status, is_token};
 
+/// `card` is the id of a confirmation token or a payment method.
 /// After an error, the card may have been charged. The client can safely call this again.
 #[distributed_lock(key = "order:{id}", ttl = "8s", wait = "10s", max_hold = "2m", on_cancel = finish)]
-pub async fn pay(shop: Shop, id: i64, payment_method: String) -> Result<Outcome> {
-    match settle(&shop, id).await? {
-        outcome if outcome.accepts(&payment_method) => {}
-        outcome => return Ok(outcome),
+pub async fn pay(shop: Shop, id: i64, card: String) -> Result<Outcome> {
+    // Unlike a token, a payment method can be confirmed twice, which would replace its challenge.
+    // That cannot charge twice, so a failed read does not stop the payment.
+    if !is_token(&card)
+        && let Ok(outcome) = settle(&shop, id).await
+        && !outcome.accepts(&card)
+    {
+        return Ok(outcome);
     }
     let mut order = Order::load(&shop.db, id).await?;
-    if order.is_payable() && order.intent.is_none() {
-        let created = shop.stripe.create(id, order.cents).await?;
+    let is_first = order.intent.is_none();
+    if order.is_payable() && is_first {
+        let created = shop.stripe.create(&shop.id, id, order.cents).await?;
         attach(&shop, &order, &created.id).await?;
         // Another call may have been faster, and only the stored intent may be confirmed.
         order = Order::load(&shop.db, id).await?;
@@ -31,38 +37,46 @@ pub async fn pay(shop: Shop, id: i64, payment_method: String) -> Result<Outcome>
     let (true, Some(intent)) = (order.is_payable(), &order.intent) else {
         return settle(&shop, id).await;
     };
-    let decline = shop.stripe.confirm(intent, &payment_method).await;
-    match settle(&shop, id).await? {
+    let (intent, decline) = shop.stripe.confirm(intent, &card).await;
+    let outcome = match intent {
+        Some(intent) => Ok(apply(&shop, &order, intent).await?),
+        None => settle(&shop, id).await,
+    };
+    match (outcome, decline) {
+        (Ok(outcome), _) if !outcome.accepts(&card) => Ok(outcome),
+        (Ok(challenge @ Outcome::Authenticate { .. }), _) if is_first => Ok(challenge),
         // A timeout or a 500 is not a decline, because the charge may still go through.
-        outcome if outcome.accepts(&payment_method) => {
-            Ok(decline?.map_or(outcome, |message| Outcome::Declined { message }))
-        }
-        outcome => Ok(outcome),
+        (_, Err(error)) => Err(error),
+        (_, Ok(Some(message))) => Ok(Outcome::Declined { message }),
+        (outcome, Ok(None)) => Ok(order.or_stored(outcome)),
     }
 }
 
-/// Called by the webhook, by the recovery job, and when the client reads an open order.
+/// Called by the webhook and the recovery job.
 #[distributed_lock(key = "order:{id}", ttl = "8s", wait = "10s", max_hold = "2m", on_cancel = finish)]
 pub async fn refresh(shop: Shop, id: i64) -> Result<Outcome> {
     settle(&shop, id).await
 }
 
 /// Brings the order up to date with its intent.
-async fn settle(shop: &Shop, id: i64) -> Result<Outcome> {
+pub async fn settle(shop: &Shop, id: i64) -> Result<Outcome> {
     let order = Order::load(&shop.db, id).await?;
     let intent = match (order.state, &order.intent) {
         (State::Open, Some(intent)) => intent,
         (State::Open, None) if order.expired => return close(shop, &order, State::Canceled).await,
-        (state, _) => return Ok(state.into()),
+        _ => return Ok(order.stored()),
     };
     if order.expired {
         // Stripe rejects this if the payment came first, so the status below decides.
         shop.stripe.try_cancel(intent).await;
     }
-    let intent = shop.stripe.retrieve(intent).await?;
+    apply(shop, &order, shop.stripe.retrieve(intent).await?).await
+}
+
+async fn apply(shop: &Shop, order: &Order, intent: Intent) -> Result<Outcome> {
     match intent.status {
-        Status::Succeeded => close(shop, &order, State::Paid).await,
-        Status::Canceled => close(shop, &order, State::Canceled).await,
+        Status::Succeeded => close(shop, order, State::Paid).await,
+        Status::Canceled => close(shop, order, State::Canceled).await,
         Status::RequiresPaymentMethod | Status::RequiresConfirmation => Ok(Outcome::Unpaid),
         Status::RequiresAction => Ok(Outcome::Authenticate {
             client_secret: intent.client_secret,
@@ -92,7 +106,7 @@ async fn close(shop: &Shop, order: &Order, state: State) -> Result<Outcome> {
     let update = query(sql).bind(order.id).bind(state.as_str());
     let updated = update.bind(&order.intent).execute(&mut *tx).await?;
     match updated.rows_affected() {
-        0 => return Ok(Order::load(tx, order.id).await?.state.into()),
+        0 => return Ok(Order::load(tx, order.id).await?.stored()),
         _ if state == State::Paid => fulfil(tx, order).await?,
         _ => release(tx, order).await?,
     }

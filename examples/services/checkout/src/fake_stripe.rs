@@ -1,6 +1,6 @@
-//! An in-memory fake of Stripe's payment intents for cards, in API version 2024-06-20.
+//! An in-memory fake of Stripe's payment intents for cards, in API version 2026-12-16.endive.
 //!
-//! It follows Stripe's API reference and specification, and shares no code with the client in
+//! It follows Stripe's API reference and SDK, and shares no code with the client in
 //! `stripe.rs`. It rejects parameters that it does not model.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 pub(crate) const API_KEY: &str = "sk_test_fake";
 pub(crate) const WEBHOOK_SECRET: &str = "whsec_fake";
 
-/// The oldest intents are forgotten beyond this number.
+/// The oldest intents and tokens are forgotten beyond this number.
 const MAX_INTENTS: usize = 100_000;
 
 /// An intent can be confirmed or canceled only in these statuses.
@@ -35,14 +35,16 @@ type Reply = Result<Json<Value>, Rejection>;
 #[derive(Clone)]
 pub(crate) struct FakeStripe {
     intents: Arc<Mutex<BTreeMap<String, Value>>>,
+    /// The card of each confirmation token, until it is used.
+    tokens: Arc<Mutex<BTreeMap<String, Option<String>>>>,
     webhook_url: Option<String>,
 }
 
 impl FakeStripe {
     pub(crate) fn new(webhook_url: Option<String>) -> Self {
-        let intents = Arc::default();
         Self {
-            intents,
+            intents: Arc::default(),
+            tokens: Arc::default(),
             webhook_url,
         }
     }
@@ -53,6 +55,7 @@ impl FakeStripe {
             .route("/v1/payment_intents/{id}", get(retrieve))
             .route("/v1/payment_intents/{id}/confirm", post(confirm))
             .route("/v1/payment_intents/{id}/cancel", post(cancel))
+            .route("/v1/test_helpers/confirmation_tokens", post(tokenize))
             .layer(from_fn(check_headers))
             .with_state(self.clone())
     }
@@ -68,12 +71,8 @@ impl FakeStripe {
     /// Applies a change to an intent, and sends the event for its new status.
     fn change(&self, id: &str, change: impl FnOnce(&mut Value) -> Result<(), Rejection>) -> Reply {
         let mut intents = self.intents.lock().unwrap_or_else(PoisonError::into_inner);
-        let missing = || {
-            Rejection(
-                StatusCode::NOT_FOUND,
-                no_such("payment_intent", "intent", id),
-            )
-        };
+        let error = no_such("payment_intent", "intent", id).1;
+        let missing = || Rejection(StatusCode::NOT_FOUND, error);
         let intent = intents.get_mut(id).ok_or_else(missing)?;
         let before = intent.clone();
         let result = change(intent);
@@ -90,12 +89,8 @@ async fn check_headers(headers: HeaderMap, request: Request, next: Next) -> Resp
         let error = json!({"type": "invalid_request_error", "message": "Invalid API key."});
         return Rejection(StatusCode::UNAUTHORIZED, error).into_response();
     }
-    if !has("stripe-version", "2024-06-20") {
-        return invalid(
-            "parameter_unknown",
-            "The fake only knows API version 2024-06-20.",
-        )
-        .into_response();
+    if !has("stripe-version", "2026-12-16.endive") {
+        return invalid("parameter_unknown", "Unknown API version.").into_response();
     }
     next.run(request).await
 }
@@ -104,7 +99,7 @@ async fn create(State(fake): State<FakeStripe>, body: String) -> Reply {
     let known = [
         "amount",
         "currency",
-        "payment_method_types[]",
+        "allowed_payment_method_types[]",
         "metadata[",
         "confirm",
         "payment_method",
@@ -112,29 +107,21 @@ async fn create(State(fake): State<FakeStripe>, body: String) -> Reply {
     let form = parse(&body, &known)?;
     let amount = required(&form, "amount")?.parse::<u64>();
     let amount = match amount {
-        Ok(..50) => Err(invalid(
-            "amount_too_small",
-            "The amount is below the minimum.",
-        )),
-        Ok(100_000_000..) => Err(invalid(
-            "amount_too_large",
-            "The amount is above the maximum.",
-        )),
+        Ok(..50) => Err(invalid("amount_too_small", "Amount too small.")),
+        Ok(100_000_000..) => Err(invalid("amount_too_large", "Amount too large.")),
         Ok(amount) => Ok(amount),
-        Err(_) => Err(invalid(
-            "parameter_invalid_integer",
-            "The amount is not an integer.",
-        )),
+        Err(_) => Err(invalid("parameter_invalid_integer", "Not an integer.")),
     }?;
     let metadata = form.iter().filter_map(|(name, value)| {
         Some((name.strip_prefix("metadata[")?.strip_suffix(']')?, value))
     });
     let mut intent = json!({
         "object": "payment_intent",
+        "livemode": false,
         "amount": amount,
         "amount_received": 0,
         "currency": required(&form, "currency")?,
-        "payment_method_types": [required(&form, "payment_method_types[]")?],
+        "allowed_payment_method_types": [required(&form, "allowed_payment_method_types[]")?],
         "metadata": metadata.collect::<BTreeMap<_, _>>(),
         "status": "requires_payment_method",
         "payment_method": null,
@@ -155,7 +142,7 @@ async fn create(State(fake): State<FakeStripe>, body: String) -> Reply {
     };
     fake.change(&id, |intent| {
         match form.get("confirm").map(String::as_str) {
-            Some("true") => charge(intent, &form),
+            Some("true") => charge(intent, required(&form, "payment_method")?),
             _ => Ok(()),
         }
     })
@@ -166,8 +153,30 @@ async fn retrieve(State(fake): State<FakeStripe>, Path(id): Path<String>) -> Rep
 }
 
 async fn confirm(State(fake): State<FakeStripe>, Path(id): Path<String>, body: String) -> Reply {
-    let form = parse(&body, &["payment_method", "use_stripe_sdk"])?;
-    fake.change(&id, |intent| charge(intent, &form))
+    let known = ["confirmation_token", "payment_method", "use_stripe_sdk"];
+    let form = parse(&body, &known)?;
+    fake.change(&id, |intent| {
+        require_status(intent, &OPEN)?;
+        let Some(token) = form.get("confirmation_token") else {
+            return charge(intent, required(&form, "payment_method")?);
+        };
+        let mut tokens = fake.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let unknown = no_such("ConfirmationToken", "confirmation_token", token);
+        let used = invalid("payment_intent_confirmation_token_invalid", "Already used.");
+        let card = tokens.get_mut(token).ok_or(unknown)?;
+        charge(intent, &card.take().ok_or(used)?)
+    })
+}
+
+async fn tokenize(State(fake): State<FakeStripe>, body: String) -> Reply {
+    let card = required(&parse(&body, &["payment_method"])?, "payment_method")?.to_owned();
+    let mut tokens = fake.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+    let id = format!("ctoken_{:x}{:05x}", unix_time().as_nanos(), tokens.len());
+    if tokens.len() == MAX_INTENTS {
+        tokens.pop_first();
+    }
+    tokens.insert(id.clone(), Some(card));
+    Ok(Json(json!({"id": id, "object": "confirmation_token"})))
 }
 
 async fn cancel(State(fake): State<FakeStripe>, Path(id): Path<String>, body: String) -> Reply {
@@ -188,29 +197,18 @@ async fn authenticate(
         require_status(intent, &["requires_action"])?;
         match result.as_str() {
             "complete" => set_status(intent, "succeeded"),
-            "fail" => fail(
-                intent,
-                invalid(
-                    "payment_intent_authentication_failure",
-                    "Authentication failed.",
-                )
-                .1,
-            ),
-            _ => {
-                return Err(invalid(
-                    "parameter_unknown",
-                    "End the path with complete or fail.",
-                ));
+            "fail" => {
+                let code = "payment_intent_authentication_failure";
+                fail(intent, invalid(code, "Authentication failed.").1);
             }
+            _ => return Err(invalid("parameter_unknown", "Use complete or fail.")),
         }
         Ok(())
     })
 }
 
 /// The payment methods are three of those at <https://docs.stripe.com/testing>.
-fn charge(intent: &mut Value, form: &Form) -> Result<(), Rejection> {
-    require_status(intent, &OPEN)?;
-    let payment_method = required(form, "payment_method")?;
+fn charge(intent: &mut Value, payment_method: &str) -> Result<(), Rejection> {
     match payment_method {
         "pm_card_visa" => set_status(intent, "succeeded"),
         "pm_card_threeDSecure2Required" => set_status(intent, "requires_action"),
@@ -225,10 +223,7 @@ fn charge(intent: &mut Value, form: &Form) -> Result<(), Rejection> {
             error["payment_intent"] = intent.clone();
             return Err(Rejection(StatusCode::PAYMENT_REQUIRED, error));
         }
-        unknown => {
-            let error = no_such("PaymentMethod", "payment_method", unknown);
-            return Err(Rejection(StatusCode::BAD_REQUEST, error));
-        }
+        unknown => return Err(no_such("PaymentMethod", "payment_method", unknown)),
     }
     intent["payment_method"] = json!(payment_method);
     Ok(())
@@ -296,9 +291,9 @@ fn invalid(code: &str, message: &str) -> Rejection {
     Rejection(StatusCode::BAD_REQUEST, error)
 }
 
-fn no_such(kind: &str, param: &str, id: &str) -> Value {
-    let mut error = invalid("resource_missing", &format!("No such {kind}: '{id}'")).1;
-    error["param"] = json!(param);
+fn no_such(kind: &str, param: &str, id: &str) -> Rejection {
+    let mut error = invalid("resource_missing", &format!("No such {kind}: '{id}'"));
+    error.1["param"] = json!(param);
     error
 }
 

@@ -1,20 +1,26 @@
 //! A checkout with Stripe, PostgreSQL and axum. The README lists its routes and settings.
 
 mod checkout;
+mod database;
 mod fake_stripe;
 mod order;
+mod polling;
 mod recovery;
 mod routes;
 mod shop;
 mod signature;
 mod stripe;
+#[cfg(test)]
+mod tests;
 
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use axum::Router;
-use lock_runtime::{LockManager, install, transaction::create_table};
-use sqlx::{PgPool, postgres::PgPoolOptions};
+use lock_runtime::{LockManager, install};
+use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout_at};
 
@@ -38,23 +44,30 @@ async fn main() -> Result<()> {
     let is_real = stripe_settings
         .iter()
         .any(|name| std::env::var_os(name).is_some());
-    let locks = if is_real || setting("LOCK_NODES").is_ok() {
+    let locks = if is_real || setting("LOCK_NODES").or(setting("FAKE_STRIPE")).is_ok() {
         LockManager::from_env()?
     } else {
         LockManager::in_memory()
     };
     install(locks.clone())?;
-    let (stripe, webhook_secret, fake_routes) = if is_real {
+    let (url, key, webhook_secret, fake_routes) = if is_real {
         let url = setting("STRIPE_API_URL").unwrap_or_else(|_| "https://api.stripe.com".to_owned());
-        let stripe = Stripe::new(url, setting("STRIPE_API_KEY")?)?;
-        (stripe, setting("STRIPE_WEBHOOK_SECRET")?, Router::new())
+        let key = setting("STRIPE_API_KEY")?;
+        (url, key, setting("STRIPE_WEBHOOK_SECRET")?, Router::new())
     } else {
-        start_fake_stripe(&listener).await?
+        let (url, bank) = start_fake_stripe(listener.local_addr()?).await?;
+        let (key, secret) = (fake_stripe::API_KEY, fake_stripe::WEBHOOK_SECRET);
+        (url, key.to_owned(), secret.to_owned(), bank)
     };
-    let db = connect(&setting("DATABASE_URL")?).await?;
-    let shop = Shop { db, stripe };
+    let mode = checked_mode(&key, listener.local_addr()?)?;
+    let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
+    let db = pool.connect(&setting("DATABASE_URL")?).await;
+    let db = db.context("cannot connect to DATABASE_URL")?;
+    let (id, stripe) = (database::prepare(&db, mode).await?, Stripe::new(url, key)?);
+    let shop = Shop { id, db, stripe };
 
-    tokio::spawn(locks.repeat_with(Recovery::new(shop.clone()), Recovery::refresh_open_orders));
+    let recovery = Recovery::new(shop.clone(), locks.clone());
+    tokio::spawn(locks.repeat_with(recovery, Recovery::refresh_open_orders));
     if let Ok(address) = setting("METRICS") {
         let metrics = axum::serve(bind(&address).await?, routes::metrics(shop.clone()));
         tokio::spawn(metrics.into_future());
@@ -97,44 +110,40 @@ fn stop_signal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// Returns a client of the fake, its webhook secret, and its routes for 3-D Secure.
-async fn start_fake_stripe(shop: &TcpListener) -> Result<(Stripe, String, Router)> {
-    let address = shop.local_addr()?;
+/// A key of an unknown kind counts as live.
+fn checked_mode(key: &str, address: SocketAddr) -> Result<&'static str> {
+    let mode = match key.split('_').nth(1) {
+        _ if key == fake_stripe::API_KEY => "fake",
+        Some("test") => "test",
+        _ => "live",
+    };
     ensure!(
-        address.ip().is_loopback(),
+        mode != "fake" || address.ip().is_loopback(),
         "set STRIPE_API_KEY to listen on {address}, because anyone can pay the fake Stripe with a test card"
     );
-    tracing::warn!("STRIPE_API_KEY is not set, so payments go to a fake Stripe");
-    let fake = FakeStripe::new(Some(format!("http://{address}/webhook")));
-    let listener = bind("127.0.0.1:0").await?;
-    let url = format!("http://{}", listener.local_addr()?);
-    tokio::spawn(axum::serve(listener, fake.api()).into_future());
-    let stripe = Stripe::new(url, fake_stripe::API_KEY.to_owned())?;
-    Ok((stripe, fake_stripe::WEBHOOK_SECRET.to_owned(), fake.bank()))
+    ensure!(
+        mode != "live" || shop::authenticate("7").is_none(),
+        "STRIPE_API_KEY is not a test key, and anyone could read and pay any order; replace `authenticate` in src/shop.rs first"
+    );
+    Ok(mode)
 }
 
-/// Also creates the tables in a new database. A real service would use its migration tool.
-async fn connect(url: &str) -> Result<PgPool> {
-    let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
-    let db = pool
-        .connect(url)
-        .await
-        .context("cannot connect to DATABASE_URL")?;
-    create_table(&db).await?;
-    let mut tx = db.begin().await?;
-    // Replicas may start at the same time.
-    let lock = sqlx::query("SELECT pg_advisory_xact_lock(hashtext('checkout schema'))");
-    lock.execute(&mut *tx).await?;
-    let orders = sqlx::query(
-        "SELECT FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'orders'",
-    );
-    if orders.fetch_optional(&mut *tx).await?.is_none() {
-        sqlx::raw_sql(include_str!("../schema.sql"))
-            .execute(&mut *tx)
-            .await?;
-    }
-    tx.commit().await?;
-    Ok(db)
+/// Returns the fake's URL, and its routes for 3-D Secure unless another replica already runs it.
+async fn start_fake_stripe(shop: SocketAddr) -> Result<(String, Router)> {
+    tracing::warn!("STRIPE_API_KEY is not set, so payments go to a fake Stripe");
+    let port = setting("FAKE_STRIPE").map_or(Ok(0), |port| port.parse());
+    let address = SocketAddr::from(([127, 0, 0, 1], port.context("FAKE_STRIPE must be a port")?));
+    let listener = match TcpListener::bind(address).await {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            tracing::info!("using the fake Stripe of another replica at {address}");
+            return Ok((format!("http://{address}"), Router::new()));
+        }
+        listener => listener?,
+    };
+    let fake = FakeStripe::new(Some(format!("http://{shop}/webhook")));
+    let url = format!("http://{}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, fake.api()).into_future());
+    Ok((url, fake.bank()))
 }
 
 async fn bind(address: &str) -> Result<TcpListener> {
@@ -142,7 +151,9 @@ async fn bind(address: &str) -> Result<TcpListener> {
     listener.with_context(|| format!("cannot listen on {address}"))
 }
 
+/// Trims the value, because a secret from a file often ends with a newline.
 fn setting(name: &str) -> Result<String> {
-    let value = std::env::var(name).ok().filter(|value| !value.is_empty());
+    let value = std::env::var(name).map(|value| value.trim().to_owned());
+    let value = value.ok().filter(|value| !value.is_empty());
     value.with_context(|| format!("set the environment variable {name}"))
 }

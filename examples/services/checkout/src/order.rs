@@ -1,6 +1,7 @@
 //! An order, and what the client is told about its payment.
 
 use anyhow::{Result, bail};
+use lock_runtime::LockError;
 use sqlx::{PgExecutor, Row, query};
 
 pub struct Order {
@@ -27,6 +28,24 @@ impl Order {
             state: State::parse(row.try_get("state")?)?,
             intent: row.try_get("intent")?,
             expired: row.try_get("expired")?,
+        })
+    }
+
+    /// What the database alone can tell. An open order with an intent may already be charged.
+    pub fn stored(&self) -> Outcome {
+        match (self.state, &self.intent) {
+            (State::Open, Some(_)) => Outcome::Pending,
+            (state, _) => state.into(),
+        }
+    }
+
+    pub fn or_stored(&self, fresh: Result<Outcome>) -> Outcome {
+        fresh.unwrap_or_else(|error| {
+            // The library logs its own errors, with a rate limit.
+            if !error.is::<LockError>() {
+                tracing::warn!(order = self.id, "order was not refreshed: {error:#}");
+            }
+            self.stored()
         })
     }
 
@@ -68,7 +87,7 @@ pub enum Outcome {
     Paid,
     Canceled,
     Unpaid,
-    /// Stripe is still processing the payment.
+    /// Stripe is still processing the payment, or its current status is not known.
     Pending,
     /// The customer can try another card.
     Declined {

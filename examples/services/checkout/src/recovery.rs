@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use lock_runtime::distributed_lock;
+use lock_runtime::{LockManager, distributed_lock};
 use sqlx::{PgPool, query_scalar};
 use tokio::sync::Semaphore;
 
@@ -23,13 +23,14 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 pub struct Recovery {
     shop: Shop,
+    locks: LockManager,
     tasks: Arc<Semaphore>,
 }
 
 impl Recovery {
-    pub fn new(shop: Shop) -> Self {
+    pub fn new(shop: Shop, locks: LockManager) -> Self {
         let tasks = Arc::new(Semaphore::new(MAX_TASKS));
-        Self { shop, tasks }
+        Self { shop, locks, tasks }
     }
 
     /// Spawns a task per order, so that a slow order delays no other.
@@ -44,12 +45,13 @@ impl Recovery {
         for id in due.fetch_all(&self.shop.db).await? {
             let permit = Arc::clone(&self.tasks).acquire_owned().await?;
             let shop = self.shop.clone();
-            tokio::spawn(async move {
+            // A task does not inherit the manager of its caller.
+            tokio::spawn(self.locks.scope(async move {
                 if let Err(error) = refresh(shop, id).await {
                     tracing::warn!(order = id, "order is still open: {error:#}");
                 }
                 drop(permit);
-            });
+            }));
         }
         Ok(())
     }

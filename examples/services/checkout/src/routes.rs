@@ -1,6 +1,7 @@
 //! The HTTP API: authentication, validation and status codes.
 
-use std::time::SystemTime;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::body::Bytes;
 use axum::extract::{FromRequestParts, Path, State};
@@ -11,9 +12,9 @@ use axum::{Json, Router};
 use lock_runtime::LockError;
 use serde::{Deserialize, Serialize};
 
-use crate::order::{self, Order, Outcome};
+use crate::order::{Order, Outcome};
 use crate::shop::{self, Placed, Shop};
-use crate::{checkout, recovery, signature};
+use crate::{checkout, polling, recovery, signature, stripe};
 
 pub fn api(shop: Shop, webhook_secret: String) -> Router {
     Router::new()
@@ -41,7 +42,8 @@ struct NewOrder {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Payment {
-    payment_method: String,
+    confirmation_token: Option<String>,
+    payment_method: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -73,26 +75,23 @@ async fn place(State(shop): State<Shop>, customer: Customer, Json(new): Json<New
 
 async fn read(State(shop): State<Shop>, customer: Customer, Path(id): Path<i64>) -> Reply {
     let order = customer.own_order(&shop, id).await?;
-    let outcome = match order.state {
-        order::State::Open => checkout::refresh(shop, id).await?,
-        closed => closed.into(),
-    };
-    reply(StatusCode::OK, &order, outcome)
+    reply(StatusCode::OK, &order, polling::read(shop, &order).await)
 }
 
 async fn pay(
     State(shop): State<Shop>,
     customer: Customer,
     Path(id): Path<i64>,
-    Json(Payment { payment_method }): Json<Payment>,
+    Json(payment): Json<Payment>,
 ) -> Reply {
     let order = customer.own_order(&shop, id).await?;
-    if !payment_method.starts_with("pm_") || payment_method.len() > 255 {
-        let advice =
-            "payment_method must be the id of a Stripe payment method, such as pm_card_visa";
-        return Err(Failure(StatusCode::UNPROCESSABLE_ENTITY, advice));
-    }
-    let outcome = checkout::pay(shop, id, payment_method).await?;
+    let advice = "send either a confirmation_token (ctoken_…) or a payment_method (pm_…)";
+    let card = match (payment.confirmation_token, payment.payment_method) {
+        (Some(card), None) if stripe::is_token(&card) && card.len() <= 255 => card,
+        (None, Some(card)) if card.starts_with("pm_") && card.len() <= 255 => card,
+        _ => return Err(Failure(StatusCode::UNPROCESSABLE_ENTITY, advice)),
+    };
+    let outcome = checkout::pay(shop, id, card).await?;
     let status = match outcome {
         Outcome::Paid => StatusCode::OK,
         Outcome::Authenticate { .. } | Outcome::Pending => StatusCode::ACCEPTED,
@@ -103,7 +102,7 @@ async fn pay(
     reply(status, &order, outcome)
 }
 
-/// Only the intent's id is taken from the event, so a late or repeated event cannot change the
+/// An event only triggers a request to Stripe, so a late or repeated event cannot change the
 /// result. After an error status, Stripe sends the event again.
 async fn webhook(
     State((shop, secret)): State<(Shop, String)>,
@@ -112,16 +111,35 @@ async fn webhook(
 ) -> Result<(), Failure> {
     let signed = header(&headers, "stripe-signature").unwrap_or_default();
     if !signature::is_valid(&secret, signed, &body, SystemTime::now()) {
-        return Err(Failure(StatusCode::BAD_REQUEST, "invalid Stripe-Signature"));
+        return Err(reject_webhook("invalid Stripe-Signature"));
     }
-    let event: serde_json::Value = serde_json::from_slice(&body)
-        .map_err(|_| Failure(StatusCode::BAD_REQUEST, "the event is not JSON"))?;
-    let order = sqlx::query_scalar("SELECT id FROM orders WHERE intent = $1 AND state = 'open'");
-    let order = order.bind(event["data"]["object"]["id"].as_str());
-    if let Some(id) = order.fetch_optional(&shop.db).await? {
-        checkout::refresh(shop, id).await?;
+    let event: serde_json::Value =
+        serde_json::from_slice(&body).map_err(|_| reject_webhook("the event is not JSON"))?;
+    let object = &event["data"]["object"];
+    let (intent, metadata) = (object["id"].as_str(), &object["metadata"]);
+    let order = sqlx::query_as("SELECT id, state FROM orders WHERE intent = $1").bind(intent);
+    let order: Option<(i64, String)> = order.fetch_optional(&shop.db).await?;
+    let is_orphaned = match order {
+        Some((id, state)) if state == "open" => {
+            matches!(checkout::refresh(shop, id).await?, Outcome::Canceled)
+        }
+        Some((_, state)) => state == "canceled",
+        None => metadata["shop"] == shop.id,
+    };
+    if is_orphaned && event["type"] == "payment_intent.succeeded" {
+        tracing::error!(intent, "charge for a canceled or unknown order; refund it");
     }
     Ok(())
+}
+
+/// Anyone can send such a request, so this logs at most once a minute.
+fn reject_webhook(reason: &'static str) -> Failure {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    let minute = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 60;
+    if LAST.swap(minute, Ordering::Relaxed) != minute {
+        tracing::warn!("webhook rejected: {reason}; check STRIPE_WEBHOOK_SECRET and the clock");
+    }
+    Failure(StatusCode::BAD_REQUEST, reason)
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -13,12 +13,14 @@ const RESERVATION: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone)]
 pub struct Shop {
+    /// Tags this shop's intents, because other shops may share the Stripe account.
+    pub id: String,
     pub db: PgPool,
     pub stripe: Stripe,
 }
 
 /// **A stand-in that authenticates no one.** It reads the bearer token as the customer's number,
-/// so replace it with your own session check.
+/// so replace it with your own session check. Until then, the service rejects live keys.
 pub fn authenticate(token: &str) -> Option<i64> {
     token.parse().ok()
 }

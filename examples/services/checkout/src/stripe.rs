@@ -7,7 +7,7 @@ use reqwest::{Client, Method, RequestBuilder};
 use serde::Deserialize;
 
 /// Pinned, because parameters and errors differ between versions.
-const API_VERSION: &str = "2024-06-20";
+const API_VERSION: &str = "2026-12-16.endive";
 
 #[derive(Clone)]
 pub struct Stripe {
@@ -16,7 +16,7 @@ pub struct Stripe {
     key: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 pub struct Intent {
     pub id: String,
     pub status: Status,
@@ -24,7 +24,7 @@ pub struct Intent {
     pub payment_method: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
     RequiresPaymentMethod,
@@ -37,13 +37,18 @@ pub enum Status {
     Other,
 }
 
-/// The parts of Stripe's error object that are safe to log. The rest can contain a client secret.
-#[derive(Debug, Default, Deserialize)]
+/// Stripe's error object.
+#[derive(Default, Deserialize)]
 struct Rejection {
     r#type: String,
     code: Option<String>,
     param: Option<String>,
     message: Option<String>,
+    payment_intent: Option<Intent>,
+}
+
+pub fn is_token(card: &str) -> bool {
+    card.starts_with("ctoken_")
 }
 
 impl Stripe {
@@ -59,45 +64,49 @@ impl Stripe {
     }
 
     /// Never add `confirm=true`, which would charge the card before the intent is stored.
-    pub async fn create(&self, order: i64, cents: i64) -> Result<Intent> {
+    pub async fn create(&self, shop: &str, order: i64, cents: i64) -> Result<Intent> {
         let form = [
             ("amount", &*cents.to_string()),
             ("currency", "eur"),
             // Other methods can need a `return_url`, or stay in `processing` for days.
-            ("payment_method_types[]", "card"),
+            ("allowed_payment_method_types[]", "card"),
+            ("metadata[shop]", shop),
             ("metadata[order]", &order.to_string()),
         ];
         send(self.request(Method::POST, "").form(&form)).await
     }
 
-    /// Returns a message for the customer if Stripe rejected the payment method.
-    /// After an error, the card may or may not have been charged.
-    pub async fn confirm(&self, intent: &str, payment_method: &str) -> Result<Option<String>> {
-        let form = [
-            ("payment_method", payment_method),
-            ("use_stripe_sdk", "true"),
-        ];
-        let request = self.request(Method::POST, &format!("/{intent}/confirm"));
-        let Err(error) = send(request.form(&form)).await else {
-            return Ok(None);
+    /// Returns the intent if the response had one, and a message for the customer if the card was
+    /// declined. After an error, the card may or may not have been charged.
+    pub async fn confirm(&self, id: &str, card: &str) -> (Option<Intent>, Result<Option<String>>) {
+        let param = if is_token(card) {
+            "confirmation_token"
+        } else {
+            "payment_method"
+        };
+        let request = self.request(Method::POST, &format!("/{id}/confirm"));
+        let error = match send(request.form(&[(param, card), ("use_stripe_sdk", "true")])).await {
+            Ok(intent) => return (Some(intent), Ok(None)),
+            Err(error) => error,
         };
         let status = error.downcast_ref().and_then(reqwest::Error::status);
         let is_definite = status.is_some_and(|it| matches!(it.as_u16(), 400 | 402 | 404));
-        match error.downcast_ref::<Rejection>().filter(|_| is_definite) {
-            Some(rejection) if rejection.is_about_the_state() => Ok(None),
+        let Some(rejection) = error.downcast_ref::<Rejection>().filter(|_| is_definite) else {
+            return (None, Err(error));
+        };
+        let decline = match rejection.message.as_deref() {
+            _ if rejection.is_about_the_state() => None,
             // Stripe writes only the messages of card errors for customers.
-            Some(rejection) if rejection.r#type == "card_error" => {
-                let message = rejection.message.as_deref();
-                Ok(Some(
-                    message.unwrap_or("Your card was declined.").to_owned(),
-                ))
+            message if rejection.r#type == "card_error" => message.or(Some("Card declined.")),
+            _ if rejection.is_about(param) => {
+                tracing::warn!(intent = id, "{rejection}");
+                // An earlier click may have used the token, so this says nothing about the card.
+                (!is_token(card)).then_some("This payment method cannot be used.")
             }
-            Some(rejection) if rejection.is_about_the_payment_method() => {
-                tracing::warn!(intent, "{rejection}");
-                Ok(Some("This payment method cannot be used.".to_owned()))
-            }
-            _ => Err(error),
-        }
+            _ => return (None, Err(error)),
+        };
+        let intent = rejection.payment_intent.clone();
+        (intent, Ok(decline.map(str::to_owned)))
     }
 
     /// Only logs a failure, which must not keep a paid order from being fulfilled.
@@ -135,6 +144,9 @@ async fn send(request: RequestBuilder) -> Result<Intent> {
 
     let response = request.send().await?;
     if let Err(error) = response.error_for_status_ref() {
+        if let 401 | 403 = response.status().as_u16() {
+            tracing::error!("Stripe rejected STRIPE_API_KEY; check the key and its permissions");
+        }
         let body: Body = response.json().await.unwrap_or_default();
         return Err(error).context(body.error);
     }
@@ -149,11 +161,11 @@ impl Rejection {
 
     /// Other errors, such as those about your account, are not the customer's to fix.
     /// A payment method that was already used is rejected without a code.
-    fn is_about_the_payment_method(&self) -> bool {
+    fn is_about(&self, param: &str) -> bool {
         let code = self.code.as_deref();
         self.r#type == "invalid_request_error"
-            && (self.param.as_deref() == Some("payment_method")
-                || code.is_none_or(|code| code.starts_with("payment_method_")))
+            && (self.param.as_deref() == Some(param)
+                || code.is_none_or(|code| code.contains(param) && !code.ends_with("_unactivated")))
     }
 }
 
@@ -162,5 +174,12 @@ impl std::fmt::Display for Rejection {
         let code = self.code.as_deref().unwrap_or(&self.r#type);
         let message = self.message.as_deref().unwrap_or("no message");
         write!(out, "Stripe rejected the request: {message} [{code}]")
+    }
+}
+
+/// Omits the intent, which contains a client secret and must never be logged.
+impl std::fmt::Debug for Rejection {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{self}")
     }
 }

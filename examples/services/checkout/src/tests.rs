@@ -1,0 +1,177 @@
+//! Run these with `cargo test` and `DATABASE_URL`. They need neither Redis nor Stripe.
+//!
+//! Each test creates its own schema, and drops it if it passes.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail};
+use lock_runtime::LockManager;
+use serde_json::Value;
+use sqlx::{PgPool, postgres::PgConnectOptions, query_as, raw_sql};
+use tokio::time::{sleep, timeout};
+
+use crate::checkout::{pay, refresh};
+use crate::fake_stripe::{API_KEY, FakeStripe};
+use crate::order::Outcome::{self, Authenticate, Canceled, Declined, Paid, Unpaid};
+use crate::recovery::Recovery;
+use crate::shop::{Placed, Shop, place};
+use crate::{bind, database, setting, stripe::Stripe};
+
+const VISA: &str = "pm_card_visa";
+const DECLINED: &str = "pm_card_visa_chargeDeclined";
+const CHALLENGED: &str = "pm_card_threeDSecure2Required";
+
+/// The number of shipments, and the remaining stock.
+const SOLD: (i64, i64) = (1, 99);
+const RESERVED: (i64, i64) = (0, 99);
+const RELEASED: (i64, i64) = (0, 100);
+
+#[tokio::test]
+async fn a_payment_ships_the_order() -> Result<()> {
+    let test = Test::start("pay").await?;
+    assert!(matches!(test.pay(&test.token(VISA).await?).await?, Paid));
+    test.finish(SOLD).await
+}
+
+#[tokio::test]
+async fn another_card_pays_after_a_decline() -> Result<()> {
+    let test = Test::start("decline").await?;
+    let token = test.token(DECLINED).await?;
+    assert!(matches!(test.pay(&token).await?, Declined { .. }));
+    assert!(matches!(test.pay(&token).await?, Unpaid));
+    assert_eq!(test.books().await?, RESERVED);
+    assert!(matches!(test.pay(VISA).await?, Paid));
+    test.finish(SOLD).await
+}
+
+#[tokio::test]
+async fn an_order_ships_only_after_its_challenge() -> Result<()> {
+    let test = Test::start("challenge").await?;
+    let challenge = test.pay(&test.token(CHALLENGED).await?).await?;
+    assert_eq!(test.books().await?, RESERVED);
+    test.complete(challenge).await?;
+    let refreshed = test.locks.scope(refresh(test.shop.clone(), test.order));
+    assert!(matches!(refreshed.await?, Paid));
+    test.finish(SOLD).await
+}
+
+#[tokio::test]
+async fn a_double_click_gets_the_same_response_and_ships_once() -> Result<()> {
+    let test = Test::start("double_click").await?;
+    let token = test.token(CHALLENGED).await?;
+    let clicks = tokio::try_join!(test.pay(&token), test.pay(&token))?;
+    assert!(matches!(clicks, (Authenticate { .. }, Authenticate { .. })));
+    test.complete(clicks.0).await?;
+    let clicks = tokio::try_join!(test.pay(&token), test.pay(&token))?;
+    assert!(matches!(clicks, (Paid, Paid)));
+    test.finish(SOLD).await
+}
+
+#[tokio::test]
+async fn an_expired_order_releases_its_item_and_cannot_be_charged() -> Result<()> {
+    let test = Test::start("expiry").await?;
+    let challenge = test.pay(CHALLENGED).await?;
+    test.sql("UPDATE orders SET expires = 'epoch'").await?;
+    assert!(matches!(test.pay(VISA).await?, Canceled));
+    assert!(test.complete(challenge).await.is_err());
+    test.finish(RELEASED).await
+}
+
+#[tokio::test]
+async fn the_recovery_job_ships_an_order_whose_webhook_is_missing() -> Result<()> {
+    let test = Test::start("recovery").await?;
+    test.complete(test.pay(CHALLENGED).await?).await?;
+    test.sql("UPDATE orders SET checked = 'epoch'").await?;
+    let recovery = Recovery::new(test.shop.clone(), test.locks.clone());
+    test.locks.scope(recovery.refresh_open_orders()).await?;
+    let closed = async {
+        while matches!(test.books().await, Ok(RESERVED)) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), closed).await?;
+    test.finish(SOLD).await
+}
+
+/// A shop with one open order.
+struct Test {
+    shop: Shop,
+    order: i64,
+    locks: LockManager,
+    stripe_url: String,
+    schema: String,
+}
+
+impl Test {
+    async fn start(name: &'static str) -> Result<Self> {
+        let schema = format!("checkout_test_{name}_{}", UNIX_EPOCH.elapsed()?.as_nanos());
+        let options: PgConnectOptions = setting("DATABASE_URL")?.parse()?;
+        let db = PgPool::connect_with(options.options([("search_path", &schema)])).await?;
+        raw_sql(&format!("CREATE SCHEMA {schema}"))
+            .execute(&db)
+            .await?;
+        let (current,): (String,) = query_as("SELECT current_schema()::text")
+            .fetch_one(&db)
+            .await?;
+        assert_eq!(current, schema, "connect without a pooler");
+        let id = database::prepare(&db, "fake").await?;
+        let (fake, listener) = (FakeStripe::new(None), bind("127.0.0.1:0").await?);
+        let stripe_url = format!("http://{}", listener.local_addr()?);
+        tokio::spawn(axum::serve(listener, fake.api().merge(fake.bank())).into_future());
+        let stripe = Stripe::new(stripe_url.clone(), API_KEY.to_owned())?;
+        let Placed::Order(order) = place(&db, 7, 1).await? else {
+            bail!("schema.sql has no product 1 in stock");
+        };
+        Ok(Self {
+            shop: Shop { id, db, stripe },
+            order,
+            locks: LockManager::in_memory(),
+            stripe_url,
+            schema,
+        })
+    }
+
+    async fn pay(&self, card: &str) -> Result<Outcome> {
+        let payment = pay(self.shop.clone(), self.order, card.to_owned());
+        self.locks.scope(payment).await
+    }
+
+    async fn token(&self, card: &str) -> Result<String> {
+        let path = "v1/test_helpers/confirmation_tokens";
+        let token = self.post(path, &[("payment_method", card)]).await?;
+        Ok(token["id"].as_str().context("no id")?.to_owned())
+    }
+
+    async fn complete(&self, challenge: Outcome) -> Result<Value> {
+        let Authenticate { client_secret, .. } = challenge else {
+            bail!("there is no challenge");
+        };
+        let secret = client_secret.context("no client secret")?;
+        self.post(&format!("fake/3ds/{secret}/complete"), &[]).await
+    }
+
+    async fn post(&self, path: &str, form: &[(&str, &str)]) -> Result<Value> {
+        let client = reqwest::Client::builder().no_proxy().build()?;
+        let request = client.post(format!("{}/{path}", self.stripe_url));
+        let request = request.header("stripe-version", "2026-12-16.endive");
+        let response = request.bearer_auth(API_KEY).form(form).send().await?;
+        Ok(response.error_for_status()?.json().await?)
+    }
+
+    async fn sql(&self, sql: &str) -> Result<()> {
+        raw_sql(sql).execute(&self.shop.db).await?;
+        Ok(())
+    }
+
+    async fn books(&self) -> Result<(i64, i64)> {
+        let sql = "SELECT (SELECT count(*) FROM shipments), stock FROM products WHERE id = 1";
+        Ok(query_as(sql).fetch_one(&self.shop.db).await?)
+    }
+
+    async fn finish(self, expected: (i64, i64)) -> Result<()> {
+        self.locks.shutdown(Duration::from_secs(30)).await;
+        assert_eq!(self.books().await?, expected);
+        self.sql(&format!("DROP SCHEMA {} CASCADE", self.schema))
+            .await
+    }
+}
