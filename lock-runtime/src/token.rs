@@ -101,7 +101,7 @@ pub(crate) const FORCED: &[u8] = b"forced:";
 pub struct LockOwner(pub(crate) Box<[u8]>);
 
 /// Several times the longest owner that any known client writes.
-const MOST_SHOWN: usize = 512;
+const MAX_SHOWN: usize = 512;
 
 impl LockOwner {
     /// Returns the raw token.
@@ -136,7 +136,7 @@ impl fmt::Display for LockOwner {
         if token.is_empty() {
             return f.write_str("\"\"");
         }
-        let shown = token.get(..MOST_SHOWN).unwrap_or(token);
+        let shown = token.get(..MAX_SHOWN).unwrap_or(token);
         for &byte in shown {
             match byte {
                 b' '..=b'[' | b']'..=b'~' => write!(f, "{}", char::from(byte))?,
@@ -211,7 +211,7 @@ mod tests {
             assert!(!owner(bytes).was_forced());
             assert_eq!(format!("{:?}", owner(bytes)), "LockOwner(…)");
         }
-        let whole = "x".repeat(MOST_SHOWN);
+        let whole = "x".repeat(MAX_SHOWN);
         assert_eq!(owner(whole.as_bytes()).to_string(), whole);
         let huge = "x".repeat(10 << 20);
         let shown = format!("{whole}… (10485760 bytes)");

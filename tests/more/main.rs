@@ -5,10 +5,10 @@
 mod calls;
 mod chaos;
 mod checkout;
+mod combinatorial;
 mod deploy;
 mod examples;
 mod jobs;
-mod judge;
 mod operators;
 mod payments;
 mod quorum;

@@ -11,9 +11,9 @@ use super::{OnBusy, OnCancel, OnLost, Time, Wait};
 use crate::duration;
 
 /// The runtime subtracts 1% and 2 ms from each lease, because clocks can drift. A shorter `ttl` would leave no time.
-const SHORTEST_TTL: Duration = Duration::from_millis(3);
+const MIN_TTL: Duration = Duration::from_millis(3);
 
-const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
+const MIN_PERIOD: Duration = Duration::from_millis(100);
 
 pub(super) fn time(argument: &str, value: Expr) -> Result<Time> {
     if let Some(text) = string(&value) {
@@ -83,10 +83,10 @@ pub(super) fn ttl(value: Expr) -> Result<Time> {
             span,
             format!("`ttl` must not be zero; {}", duration::FORMS),
         )),
-        Time::Known(known, span) if known < SHORTEST_TTL => Err(Error::new(
+        Time::Known(known, span) if known < MIN_TTL => Err(Error::new(
             span,
             format!(
-                "a `ttl` of {known:?} is too short: it must be at least {SHORTEST_TTL:?}, and should be seconds, as in \"8s\""
+                "a `ttl` of {known:?} is too short: it must be at least {MIN_TTL:?}, and should be seconds, as in \"8s\""
             ),
         )),
         time => Ok(time),
@@ -103,9 +103,9 @@ pub(super) fn every(value: Expr) -> Result<Time> {
         return Err(Error::new_spanned(value, problem));
     }
     match time("every", value)? {
-        Time::Known(known, span) if known < SHORTEST_PERIOD => Err(Error::new(
+        Time::Known(known, span) if known < MIN_PERIOD => Err(Error::new(
             span,
-            format!("`every` must be at least {SHORTEST_PERIOD:?}"),
+            format!("`every` must be at least {MIN_PERIOD:?}"),
         )),
         time => Ok(time),
     }
@@ -141,7 +141,7 @@ pub(super) fn permits(value: Expr) -> Result<Expr> {
 }
 
 pub(super) fn remember(value: Expr) -> Result<Time> {
-    const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
+    const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
     if !cfg!(feature = "remember") {
         return Err(Error::new_spanned(
             value,
@@ -149,10 +149,10 @@ pub(super) fn remember(value: Expr) -> Result<Time> {
         ));
     }
     match time("remember", value)? {
-        Time::Known(known, span) if !(SHORTEST_PERIOD..=LONGEST).contains(&known) => {
+        Time::Known(known, span) if !(MIN_PERIOD..=MAX_DURATION).contains(&known) => {
             Err(Error::new(
                 span,
-                format!("`remember` must be at least {SHORTEST_PERIOD:?} and at most a year"),
+                format!("`remember` must be at least {MIN_PERIOD:?} and at most a year"),
             ))
         }
         time => Ok(time),

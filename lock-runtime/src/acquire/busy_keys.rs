@@ -8,19 +8,19 @@ use std::time::{Duration, Instant};
 use crate::key::LockKey;
 use crate::util::mutex::Locked;
 
-const PLACES: u16 = 1024;
+const SLOTS: u16 = 1024;
 
 /// Each call that finds the key busy begins this time again.
 const KNOWN_FOR: Duration = Duration::from_secs(30);
 
 /// The hash of a key, and when it was busy.
-type Place = Mutex<Option<(u64, Instant)>>;
+type Slot = Mutex<Option<(u64, Instant)>>;
 
-pub(super) struct BusyKeys(Box<[Place]>);
+pub(super) struct BusyKeys(Box<[Slot]>);
 
 impl Default for BusyKeys {
     fn default() -> Self {
-        Self((0..PLACES).map(|_| Place::default()).collect())
+        Self((0..SLOTS).map(|_| Slot::default()).collect())
     }
 }
 
@@ -33,17 +33,17 @@ impl std::fmt::Debug for BusyKeys {
 impl BusyKeys {
     pub(super) fn add(&self, key: &LockKey, now: Instant) {
         let hash = key.digest();
-        *self.place(hash).locked() = Some((hash, now));
+        *self.slot(hash).locked() = Some((hash, now));
     }
 
     pub(super) fn has(&self, key: &LockKey, now: Instant) -> bool {
         let hash = key.digest();
-        let known = *self.place(hash).locked();
+        let known = *self.slot(hash).locked();
         known
             .is_some_and(|(busy, at)| busy == hash && now.saturating_duration_since(at) < KNOWN_FOR)
     }
 
-    fn place(&self, hash: u64) -> &Place {
-        &self.0[usize::try_from(hash % u64::from(PLACES)).unwrap_or(0)]
+    fn slot(&self, hash: u64) -> &Slot {
+        &self.0[usize::try_from(hash % u64::from(SLOTS)).unwrap_or(0)]
     }
 }

@@ -16,13 +16,13 @@ use futures_util::future::try_join_all;
 use tokio::time::timeout_at;
 
 use super::release_watch::ReleaseWatch;
-use super::wait::{Asking, Attempted};
+use super::wait::{Acquisition, Attempted};
 use super::{Grants, WaitingCaller};
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
 use crate::local_queue::{NextTurn, Turn, handover};
 use crate::node::Remaining;
-use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, longest_attempt};
+use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, longest_attempt};
 use crate::util::atomic;
 
 /// After a busy call, so many calls ask for the remaining time together with the lock. That saves a busy call its second round
@@ -41,7 +41,7 @@ pub(super) struct Locks<'a> {
     remaining: Option<Remaining>,
 }
 
-impl Asking for Locks<'_> {
+impl Acquisition for Locks<'_> {
     type Held = Grants;
 
     async fn queue(&mut self) -> Result<(), NotAcquired> {
@@ -127,7 +127,7 @@ impl Asking for Locks<'_> {
             }
         }
         if self.turns.len() > 1 {
-            self.keep_place(&error);
+            self.keep_position(&error);
         } else if !error.is_busy() && self.turns.iter().any(Turn::delays_optional_call) {
             self.turns.clear();
         }
@@ -149,7 +149,7 @@ impl<'a> Locks<'a> {
     /// otherwise later callers of all processes would overtake it.
     ///
     /// Turns are taken in order, so that needs the earlier ones too. Only a call with `remember` keeps those, as two attributes would.
-    fn keep_place(&mut self, error: &LockError) {
+    fn keep_position(&mut self, error: &LockError) {
         let is_busy = |turn: &Turn| error.is_busy() && Some(turn.key().as_str()) == error.key();
         let busy = self.turns.iter().position(is_busy);
         let busy = busy.filter(|busy| *busy == 0 || self.caller.options.remember.is_some());
@@ -223,14 +223,18 @@ impl<'a> Locks<'a> {
             [_] if options.remember.is_none() => handover::tokens(options.ttl, turn.next_needs()),
             _ => 1,
         };
-        let wanted = LockAttempt {
+        let request = AcquireRequest {
             tokens,
             lookup: options.lookup_at(turn.key()),
             origin: options.origin,
             remaining: self.remaining.clone(),
-            ..LockAttempt::new(turn.key(), options.ttl)
+            ..AcquireRequest::new(turn.key(), options.ttl)
         };
-        self.caller.acquirer.quorum.acquire(&wanted, strategy).await
+        self.caller
+            .acquirer
+            .quorum
+            .acquire(&request, strategy)
+            .await
     }
 
     /// Finds out when the holder loses the lock, and watches the lock if the call waits for it.

@@ -47,7 +47,7 @@ pub(super) fn logged<F: Future>(
 
 /// Waits for the turn in the local queue, and wakes the call when that wait becomes long.
 pub(super) fn turn(
-    mut place: QueuePlace,
+    mut position: QueuePlace,
     options: &LockOptions,
     until: Until,
     now: Instant,
@@ -56,11 +56,11 @@ pub(super) fn turn(
     let due = due(options, until, now);
     async move {
         if let Some(due) = due
-            && let Ok(turn) = timeout_at(due.into(), &mut place).await
+            && let Ok(turn) = timeout_at(due.into(), &mut position).await
         {
             return turn;
         }
-        place.wait(until).await
+        position.wait(until).await
     }
 }
 

@@ -30,7 +30,7 @@ use crate::key::{LockKey, PerKey};
 use crate::lease::{Lease, Renewers};
 use crate::local_queue::{LocalQueue, NextTurn, PermitSets, Turn, Until, handover};
 use crate::options::LockOptions;
-use crate::quorum::{Grant, LockAttempt, NotAcquired, Quorum, Strategy, longest_attempt};
+use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy, longest_attempt};
 use crate::telemetry::CallMetrics;
 
 use busy_keys::BusyKeys;
@@ -258,9 +258,9 @@ impl WaitingCaller<'_> {
         earlier: &[NextTurn],
     ) -> Result<NextTurn, NotAcquired> {
         let (queue, now) = (&self.acquirer.queue, self.acquirer.quorum.runtime.now());
-        let place = match queue.join(key, self.options.needs(key), self.until, now) {
+        let position = match queue.join(key, self.options.needs(key), self.until, now) {
             Ok(turn) => return Ok(NextTurn { grant: None, turn }),
-            Err(place) => place?,
+            Err(position) => position?,
         };
         let record_wait = |later| {
             for earlier in earlier {
@@ -268,7 +268,7 @@ impl WaitingCaller<'_> {
             }
         };
         record_wait(Some(key));
-        let turn = long_wait::turn(place, self.options, self.until, now).await?;
+        let turn = long_wait::turn(position, self.options, self.until, now).await?;
         record_wait(None);
         Ok(turn)
     }
@@ -291,13 +291,13 @@ impl WaitingCaller<'_> {
     /// Asks the nodes once, as another process would. Only a stored result ends the call.
     async fn look_for_result(&self) -> Result<(), NotAcquired> {
         let (quorum, options) = (&self.acquirer.quorum, self.options);
-        let wanted = LockAttempt {
+        let request = AcquireRequest {
             tokens: options.needs_token().into(),
             lookup: options.lookup(),
             origin: options.origin,
-            ..LockAttempt::new(&options.first_key(), options.ttl)
+            ..AcquireRequest::new(&options.first_key(), options.ttl)
         };
-        match quorum.acquire(&wanted, Strategy::AllAtOnce).await {
+        match quorum.acquire(&request, Strategy::AllAtOnce).await {
             Err(done @ NotAcquired::Done(_)) => Err(done),
             Ok(_) | Err(NotAcquired::Refused(_)) => Ok(()),
         }

@@ -22,10 +22,10 @@ const BETWEEN_PROBES: Duration = Duration::from_millis(100);
 
 /// The outage that a manager knows of.
 #[derive(Debug, Default)]
-pub(super) struct Outage(Arc<Mutex<Option<Known>>>);
+pub(super) struct Outage(Arc<Mutex<Option<LastFailure>>>);
 
 #[derive(Debug)]
-struct Known {
+struct LastFailure {
     since_failure: Instant,
     is_probing: bool,
     error: LockError,
@@ -49,7 +49,7 @@ impl Outage {
     }
 }
 
-async fn probe(state: Arc<Mutex<Option<Known>>>, quorum: Arc<Quorum>) {
+async fn probe(state: Arc<Mutex<Option<LastFailure>>>, quorum: Arc<Quorum>) {
     if quorum.is_ready().await {
         *state.locked() = None;
         return;
@@ -75,7 +75,7 @@ impl WaitingCaller<'_> {
                 })) => {
                     let error =
                         LockError::no_quorum(&key, format!("not acquired: {reason}"), votes);
-                    outage.0.locked().get_or_insert_with(|| Known {
+                    outage.0.locked().get_or_insert_with(|| LastFailure {
                         since_failure: quorum.runtime.now(),
                         is_probing: false,
                         error: error.clone(),

@@ -12,15 +12,15 @@ use tokio::time::{Instant, sleep};
 
 use super::crowd::Crowd;
 use super::release_watch::ReleaseWatch;
-use super::wait::{Asking, Attempted, until_held};
+use super::wait::{Acquisition, Attempted, until_held};
 use super::{WaitingCaller, long_wait, new_queue};
 use crate::error::LockError;
 use crate::local_queue::{PermitSet, Turn};
 use crate::node::{PermitKeys, WaiterId};
-use crate::quorum::{Grant, LockAttempt, NotAcquired, Strategy, Vacancies};
+use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, Vacancies};
 
 /// How often other processes may take a free permit first, before the lock counts as busy.
-const MOST_RACES: usize = 32;
+const MAX_RACES: usize = 32;
 
 /// After so many lost races, a call asks all nodes, because the first one may disagree with the majority.
 const MAX_ONE_NODE_RACES: usize = 3;
@@ -76,14 +76,14 @@ impl WaitingCaller<'_> {
     ) -> Result<Turn, NotAcquired> {
         let Self { options, until, .. } = self;
         let (key, now) = (options.first_key(), self.acquirer.quorum.runtime.now());
-        let place = match set
+        let position = match set
             .queue
             .join_as(number, &key, options.needs(&key), until, now)
         {
             Ok(first) => return Ok(first),
-            Err(place) => place?,
+            Err(position) => position?,
         };
-        Ok(long_wait::turn(place, options, until, now).await?.turn)
+        Ok(long_wait::turn(position, options, until, now).await?.turn)
     }
 }
 
@@ -110,7 +110,7 @@ struct Search<'a> {
     last: Option<Vacancies>,
 }
 
-impl Asking for Search<'_> {
+impl Acquisition for Search<'_> {
     type Held = Held;
 
     async fn queue(&mut self) -> Result<(), NotAcquired> {
@@ -209,20 +209,20 @@ impl Search<'_> {
             &self.caller.acquirer.quorum,
             self.caller.options.first_key(),
         );
-        let mut wanted = LockAttempt {
+        let mut request = AcquireRequest {
             origin: self.caller.options.origin,
-            ..LockAttempt::new(&key, self.caller.options.ttl)
+            ..AcquireRequest::new(&key, self.caller.options.ttl)
         };
         let others_wait = self.first.as_ref().and_then(Turn::next_needs).is_some();
-        let mut earlier = quorum.background.on_its_way(&key);
+        let mut earlier = quorum.background.pending(&key);
         let mut choice = self.set.guess(others_wait);
-        let (mut races, mut doubts) = (0..MOST_RACES, DOUBTS.into_iter());
+        let (mut races, mut doubts) = (0..MAX_RACES, DOUBTS.into_iter());
         loop {
             if let Some(permit) = choice {
                 self.first
                     .take_if(|_| self.may_leave && self.set.has_plenty());
-                wanted.permit = Some(self.keys.key(permit.index()));
-                let error = match quorum.acquire(&wanted, self.strategy).await {
+                request.permit = Some(self.keys.key(permit.index()));
+                let error = match quorum.acquire(&request, self.strategy).await {
                     Ok(grant) => return Ok((self.set.hold(permit), grant)),
                     Err(error) => error.into_error(&key),
                 };
@@ -234,10 +234,10 @@ impl Search<'_> {
                     self.strategy = Strategy::AllAtOnce;
                 }
             }
-            let mut found = self.survey(&wanted, crowd).await;
+            let mut found = self.survey(&request, crowd).await;
             if found.is_err() && self.strategy == Strategy::FirstNodeFirst {
                 (self.strategy, self.first_node_failed) = (Strategy::AllAtOnce, true);
-                found = self.survey(&wanted, crowd).await;
+                found = self.survey(&request, crowd).await;
             }
             let mut found = found.inspect_err(|_| self.set.forget_survey())?;
             choice = self.set.choose(std::mem::take(&mut found.free));
@@ -260,7 +260,7 @@ impl Search<'_> {
 
     async fn survey(
         &mut self,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         crowd: &mut Crowd,
     ) -> Result<Vacancies, LockError> {
         let quorum = &self.caller.acquirer.quorum;
@@ -268,11 +268,11 @@ impl Search<'_> {
             .map(|index| self.keys.key(index))
             .collect();
         let (Some(waiter), None) = (&self.waiter, crowd.polls_until()) else {
-            return quorum.survey(wanted, &keys, false, self.strategy).await;
+            return quorum.survey(request, &keys, false, self.strategy).await;
         };
         // The flag tells the holders that this process waits. A free permit does not wait for it.
-        let flag = pin!(quorum.watch(&wanted.key, waiter, None));
-        let survey = pin!(quorum.survey(wanted, &keys, true, self.strategy));
+        let flag = pin!(quorum.watch(&request.key, waiter, None));
+        let survey = pin!(quorum.survey(request, &keys, true, self.strategy));
         let (watched, found) = match select(flag, survey).await {
             Either::Left((watched, survey)) => (watched, survey.await),
             Either::Right((Ok(found), flag)) if found.free.is_empty() => (flag.await, Ok(found)),

@@ -22,7 +22,7 @@ pub(super) enum Attempted<T> {
 }
 
 /// Asks the nodes for locks, or for a permit.
-pub(super) trait Asking {
+pub(super) trait Acquisition {
     type Held;
 
     /// Waits in the queue of this process, if the last attempt has left it.
@@ -43,30 +43,30 @@ pub(super) trait Asking {
 }
 
 /// `count`: how often the nodes were asked.
-pub(super) async fn until_held<A: Asking>(
+pub(super) async fn until_held<A: Acquisition>(
     caller: WaitingCaller<'_>,
-    mut asking: A,
+    mut acquisition: A,
     count: &mut u32,
 ) -> Result<A::Held, NotAcquired> {
     let mut watch = ReleaseWatch::default();
     loop {
-        asking.queue().await?;
+        acquisition.queue().await?;
         let is_last = caller.deadline().is_some_and(|at| at <= Instant::now());
-        match asking.attempt(&mut watch, is_last, count).await? {
+        match acquisition.attempt(&mut watch, is_last, count).await? {
             Attempted::Held(held) => return Ok(held),
             Attempted::Failed(error) if is_last => return Err(error.into()),
             Attempted::Failed(_) => {}
             Attempted::Again => continue,
         }
         // Boxed, because most calls never pause.
-        Box::pin(pause(caller, &asking, &mut watch)).await?;
+        Box::pin(pause(caller, &acquisition, &mut watch)).await?;
     }
 }
 
 /// Yields even if its time is over already. Otherwise, attempts that fail at once would block the thread of the caller.
 async fn pause(
     caller: WaitingCaller<'_>,
-    asking: &impl Asking,
+    acquisition: &impl Acquisition,
     watch: &mut ReleaseWatch,
 ) -> Result<(), LockError> {
     let (lifecycle, origin) = (&caller.acquirer.quorum.lifecycle, caller.options.origin);
@@ -75,7 +75,7 @@ async fn pause(
         caller.deadline().map_or(again, |end| again.min(end))
     ));
     let refused = pin!(lifecycle.refuses(origin));
-    let local = pin!(asking.local_change());
+    let local = pin!(acquisition.local_change());
     let was_released = matches!(
         join(
             select(select(pin!(watch.released()), local), select(time, refused)),
@@ -104,7 +104,7 @@ mod tests {
     /// Fails at once, and always has a reason for another attempt.
     struct Failing<F>(F);
 
-    impl<F: Fn()> Asking for Failing<F> {
+    impl<F: Fn()> Acquisition for Failing<F> {
         type Held = ();
 
         async fn queue(&mut self) -> Result<(), NotAcquired> {

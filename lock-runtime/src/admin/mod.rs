@@ -17,7 +17,7 @@ use futures_util::future::join;
 
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{MOST_PERMITS, NodeError};
+use crate::node::{MAX_PERMITS, NodeError};
 use crate::quorum::Quorum;
 use crate::telemetry::report;
 
@@ -79,8 +79,8 @@ pub(crate) async fn force_release(
     max_ttl: Duration,
 ) -> Result<ForceRelease, LockError> {
     check_key(quorum, &key)?;
-    let Some(index) = u16::try_from(permit).ok().filter(|it| *it < MOST_PERMITS) else {
-        let last = MOST_PERMITS - 1;
+    let Some(index) = u16::try_from(permit).ok().filter(|it| *it < MAX_PERMITS) else {
+        let last = MAX_PERMITS - 1;
         let reason = format!("there is no permit {permit}; use an index from 0 to {last}").into();
         return Err(LockError::InvalidCall { key, reason });
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::inspection::{Inspection, LockStatus, Permit};
-use crate::node::{Holder, KeyState, MOST_PERMITS, NodeError, Pending, PermitKeys};
+use crate::node::{Holder, KeyState, MAX_PERMITS, NodeError, Pending, PermitKeys};
 use crate::quorum::Quorum;
 
 /// Renewals use the same connection, so only a few requests may be ahead of them.
@@ -17,7 +17,7 @@ const AT_A_TIME: usize = 64;
 /// `failed`: the nodes that are not asked again, because each request would wait for them. This adds to them.
 pub(super) async fn add(quorum: &Quorum, lock: &mut Inspection, failed: &mut [Option<NodeError>]) {
     let keys = PermitKeys::of(lock.key.prefixed(&quorum.prefix));
-    let keys: Arc<[_]> = (1..MOST_PERMITS).map(|index| keys.key(index)).collect();
+    let keys: Arc<[_]> = (1..MAX_PERMITS).map(|index| keys.key(index)).collect();
     let deadline = quorum.long_deadline();
     let surveys = quorum.ask_all(deadline, |node, position| {
         match &lock.nodes[position].error {

@@ -8,7 +8,7 @@
 
 mod acquire;
 mod body;
-mod by_hand;
+mod builder;
 mod failure;
 pub(crate) mod fallback;
 #[cfg(feature = "axum")]
@@ -39,10 +39,10 @@ use body::{Guarded, Run};
 use outcome::{Begun, Encode, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Success};
 
 pub use body::{assert_held, running_lease};
-pub use by_hand::Finish;
+pub use builder::Finish;
 #[cfg(feature = "remember")]
-pub use by_hand::remember::{DatabaseRequest, Remember, Remembered, Stop};
-pub use by_hand::transaction::TransactionRequest;
+pub use builder::remember::{DatabaseRequest, Remember, Remembered, Stop};
+pub use builder::transaction::TransactionRequest;
 pub use failure::{ErrorText, Returned};
 
 /// The result of a body while its lock is released. If it is not `Send`, the compiler names this type.

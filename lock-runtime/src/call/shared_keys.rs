@@ -10,7 +10,7 @@ use crate::telemetry::SETTING_LINES;
 use crate::util::mutex::Locked;
 
 /// For how many keys a manager stores the function.
-const MOST_KEYS: usize = 1024;
+const MAX_KEYS: usize = 1024;
 
 /// `L` and `{L}` have the same stored values. Earlier releases read them there, so they cannot move.
 pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Result<(), LockError> {
@@ -50,7 +50,7 @@ pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
         .map(|template| BuildHasherDefault::<DefaultHasher>::default().hash_one(template));
     let others = {
         let mut names = manager.remembering.locked();
-        if names.len() >= MOST_KEYS {
+        if names.len() >= MAX_KEYS {
             names.retain(|(is_template, _), _| *is_template);
         }
         [

@@ -119,7 +119,7 @@ fn milliseconds(value: &str) -> Result<Duration, String> {
 
 fn duration(value: &str) -> Result<Duration, String> {
     /// A longer text can add up to more than `Duration::MAX`, on which the parser can panic.
-    const LONGEST: usize = 24;
+    const MAX_LENGTH: usize = 24;
     let cause = if let Some(cause) = leftover(value) {
         cause
     } else if value.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -129,7 +129,7 @@ fn duration(value: &str) -> Result<Duration, String> {
         .any(|unit| unit == "M")
     {
         "the unit M can mean minutes or months"
-    } else if value.len() <= LONGEST
+    } else if value.len() <= MAX_LENGTH
         && let Ok(duration) = humantime::parse_duration(&value.to_ascii_lowercase())
     {
         return Ok(duration);

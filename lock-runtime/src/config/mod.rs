@@ -12,7 +12,7 @@ mod tls;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::error::{ConfigError, MOST_NODES};
+use crate::error::{ConfigError, MAX_NODES};
 use crate::node::Node;
 use crate::node::redis::credentials::{Feed, Source};
 use crate::node::redis::{Drivers, NodeServers, RedisNode, ServerConfig, ServerIds};
@@ -35,10 +35,10 @@ pub(crate) const DEFAULT_NODE_TIMEOUT: Duration = Duration::from_millis(250);
 const SHORT_NODE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The longest `max_ttl`. A lock that must live longer is a record, not a lease.
-const LONGEST_TTL: Duration = Duration::from_secs(24 * 3600);
+const MAX_TTL_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
 /// With a shorter one, nothing would be left after the allowance for clocks and the round trip.
-const SHORTEST_MAX_TTL: Duration = Duration::from_millis(10);
+const MIN_MAX_TTL: Duration = Duration::from_millis(10);
 
 /// A builder for a [`LockManager`](crate::LockManager), created by
 /// [`LockManager::builder`](crate::LockManager::builder) or [`from_env`](Self::from_env).
@@ -212,7 +212,7 @@ impl LockManagerBuilder {
             meter: Arc::new(NodeMeter::new(&server.name)),
             servers: NodeServers::new(&server_ids, &server.name),
             name: server.name,
-            place: server.place,
+            endpoint: server.endpoint,
             login: server.login,
             tls: server.connector,
             replicas: server.replicas,
@@ -257,10 +257,10 @@ impl LockManagerBuilder {
         if self.nodes.is_empty() {
             return Err(ConfigError::NoNodes);
         }
-        if self.nodes.len() > MOST_NODES {
+        if self.nodes.len() > MAX_NODES {
             return Err(ConfigError::TooManyNodes(self.nodes.len()));
         }
-        if !(SHORTEST_MAX_TTL..=LONGEST_TTL).contains(&self.max_ttl) {
+        if !(MIN_MAX_TTL..=MAX_TTL_LIMIT).contains(&self.max_ttl) {
             return out_of_range("max_ttl (LOCK_MAX_TTL) must be from 10 ms to 24 h");
         }
         if !(Duration::from_millis(1)..=Duration::from_secs(10)).contains(&node_timeout) {

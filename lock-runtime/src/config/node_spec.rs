@@ -14,7 +14,7 @@ use crate::node::MemoryNode;
 use crate::node::redis::credentials::{Credentials, Source};
 #[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
 use crate::node::redis::tls::Tls;
-use crate::node::redis::{Address, Place};
+use crate::node::redis::{Address, Endpoint};
 
 /// The configuration of one node: a Redis server, a Sentinel group, a Redis Cluster or an in-memory node.
 ///
@@ -50,7 +50,7 @@ use crate::node::redis::{Address, Place};
 #[doc(alias("url", "sentinel", "cluster", "valkey"))]
 #[derive(Clone)]
 pub struct NodeSpec {
-    what: What,
+    kind: NodeKind,
     replicas: Option<usize>,
     credentials: Option<Source>,
     #[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
@@ -62,7 +62,7 @@ impl std::panic::UnwindSafe for NodeSpec {}
 impl std::panic::RefUnwindSafe for NodeSpec {}
 
 #[derive(Clone)]
-enum What {
+enum NodeKind {
     Url(String),
     Memory(Arc<MemoryNode>),
 }
@@ -73,13 +73,13 @@ enum What {
 /// locks.
 #[must_use]
 pub fn memory() -> NodeSpec {
-    NodeSpec::of(What::Memory(Arc::new(MemoryNode::new())))
+    NodeSpec::of(NodeKind::Memory(Arc::new(MemoryNode::new())))
 }
 
 impl NodeSpec {
-    fn of(what: What) -> Self {
+    fn of(kind: NodeKind) -> Self {
         Self {
-            what,
+            kind,
             replicas: None,
             credentials: None,
             #[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
@@ -178,14 +178,14 @@ impl NodeSpec {
     /// its password may contain a comma.
     pub(super) fn split(self) -> Vec<Self> {
         let is_node = |piece: &&str| piece.contains("://") || piece.contains(MEMORY);
-        match &self.what {
-            What::Url(text)
+        match &self.kind {
+            NodeKind::Url(text)
                 if json_list::read(text).is_some()
                     || text.split(',').filter(is_node).count() > 1
                         && read_with(text, self.credentials.clone()).is_err() =>
             {
-                let with_settings = |Self { what, .. }| Self {
-                    what,
+                let with_settings = |Self { kind, .. }| Self {
+                    kind,
                     ..self.clone()
                 };
                 Self::list(text).into_iter().map(with_settings).collect()
@@ -196,19 +196,19 @@ impl NodeSpec {
 
     /// Reads the URL and the files for TLS.
     fn read(self, connectors: &mut Connectors) -> Result<ReadNode, String> {
-        match self.what {
-            What::Memory(_) if self.replicas.is_some_and(|count| count > 0) => {
+        match self.kind {
+            NodeKind::Memory(_) if self.replicas.is_some_and(|count| count > 0) => {
                 Err("an embedded node has no replicas".into())
             }
             #[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
-            What::Memory(_) if self.tls.is_some() => {
+            NodeKind::Memory(_) if self.tls.is_some() => {
                 Err("an embedded node does not use TLS".into())
             }
-            What::Memory(_) if self.credentials.is_some() => {
+            NodeKind::Memory(_) if self.credentials.is_some() => {
                 Err("an embedded node has no password".into())
             }
-            What::Memory(node) => Ok(ReadNode::Memory(node)),
-            What::Url(url) => {
+            NodeKind::Memory(node) => Ok(ReadNode::Memory(node)),
+            NodeKind::Url(url) => {
                 let mut server = read_with(&url, self.credentials)?;
                 server.credentials.iter().try_for_each(Source::check)?;
                 if let Some(replicas) = self.replicas {
@@ -229,9 +229,9 @@ impl NodeSpec {
 
     /// The text of the node without its login.
     fn shown(&self) -> String {
-        match &self.what {
-            What::Url(url) => without_login(url),
-            What::Memory(_) => MEMORY.to_owned(),
+        match &self.kind {
+            NodeKind::Url(url) => without_login(url),
+            NodeKind::Memory(_) => MEMORY.to_owned(),
         }
     }
 }
@@ -243,7 +243,7 @@ impl From<&str> for NodeSpec {
     fn from(url: &str) -> Self {
         match unwrapped(url) {
             MEMORY => memory(),
-            url => Self::of(What::Url(url.to_owned())),
+            url => Self::of(NodeKind::Url(url.to_owned())),
         }
     }
 }
@@ -300,10 +300,10 @@ pub(super) fn read_all(
     }
     let one_url = |node: &ReadNode| match node {
         ReadNode::Memory(_) => None,
-        ReadNode::Server(server) => match server.place {
-            Place::Server(_) => None,
-            Place::Sentinels(_) => Some("redis+sentinel://host1:26379,host2:26379/group"),
-            Place::Cluster(_) => Some("redis+cluster://host1:6379,host2:6379"),
+        ReadNode::Server(server) => match server.endpoint {
+            Endpoint::Server(_) => None,
+            Endpoint::Sentinels(_) => Some("redis+sentinel://host1:26379,host2:26379/group"),
+            Endpoint::Cluster(_) => Some("redis+cluster://host1:6379,host2:6379"),
         },
     };
     match (0..nodes.len()).find_map(|index| Some((index, one_url(&nodes[index])?))) {
@@ -324,7 +324,7 @@ impl ReadNode {
     fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Memory(one), Self::Memory(other)) => Arc::ptr_eq(one, other),
-            (Self::Server(one), Self::Server(other)) => may_be_same(&one.place, &other.place),
+            (Self::Server(one), Self::Server(other)) => may_be_same(&one.endpoint, &other.endpoint),
             _ => false,
         }
     }
@@ -338,15 +338,15 @@ impl ReadNode {
 }
 
 /// Whether both may be the same node. This does not ask the servers.
-fn may_be_same(one: &Place, other: &Place) -> bool {
+fn may_be_same(one: &Endpoint, other: &Endpoint) -> bool {
     let overlap =
         |some: &[Address], others: &[Address]| some.iter().any(|one| others.contains(one));
     match (one, other) {
-        (Place::Server(one), Place::Server(other)) => one == other,
-        (Place::Sentinels(one), Place::Sentinels(other)) => {
+        (Endpoint::Server(one), Endpoint::Server(other)) => one == other,
+        (Endpoint::Sentinels(one), Endpoint::Sentinels(other)) => {
             one.group == other.group && overlap(&one.hosts, &other.hosts)
         }
-        (Place::Cluster(one), Place::Cluster(other)) => overlap(one, other),
+        (Endpoint::Cluster(one), Endpoint::Cluster(other)) => overlap(one, other),
         _ => false,
     }
 }

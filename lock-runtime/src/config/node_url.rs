@@ -12,14 +12,14 @@ use super::foreign_url;
 use super::mistakes::{COMMENT, leftover};
 use crate::node::redis::credentials::Source;
 use crate::node::redis::tls::Connector;
-use crate::node::redis::{Address, Place, Sentinels};
+use crate::node::redis::{Address, Endpoint, Sentinels};
 
 /// The content of a URL.
 #[derive(Debug)]
 pub(super) struct NodeUrl {
     /// The name for operators. It never contains a password.
     pub(super) name: Arc<str>,
-    pub(super) place: Place,
+    pub(super) endpoint: Endpoint,
     pub(super) login: RedisConnectionInfo,
     pub(super) credentials: Option<Source>,
     /// `None`: no encryption.
@@ -151,7 +151,7 @@ fn read_parts(url: &str, credentials: Option<Source>) -> Result<NodeUrl, &'stati
     };
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let options = Options::read(query, kind, is_tls)?;
-    let (name, place, login) = match kind {
+    let (name, endpoint, login) = match kind {
         UrlKind::Server => read_server(&format!("redis://{location}"))?,
         UrlKind::Unix => read_server(url).map_err(|reason| match reason {
             MALFORMED => MALFORMED_UNIX,
@@ -174,7 +174,7 @@ fn read_parts(url: &str, credentials: Option<Source>) -> Result<NodeUrl, &'stati
     Ok(NodeUrl {
         credentials,
         name: name.into(),
-        place,
+        endpoint,
         login,
         tls: options.tls,
         connector: None,
@@ -183,11 +183,11 @@ fn read_parts(url: &str, credentials: Option<Source>) -> Result<NodeUrl, &'stati
 }
 
 /// The name of a node, its place and its login.
-type Read = (String, Place, RedisConnectionInfo);
+type Read = (String, Endpoint, RedisConnectionInfo);
 
 fn read_server(url: &str) -> Result<Read, &'static str> {
     let (address, login) = read_one(url)?;
-    Ok((address.to_string(), Place::Server(address), login))
+    Ok((address.to_string(), Endpoint::Server(address), login))
 }
 
 /// `login@host,host/group/database`
@@ -207,7 +207,11 @@ fn read_sentinels(location: &str, sentinel: RedisConnectionInfo) -> Result<Read,
         hosts,
         login: sentinel,
     };
-    Ok((name.unwrap_or_default(), Place::Sentinels(sentinels), login))
+    Ok((
+        name.unwrap_or_default(),
+        Endpoint::Sentinels(sentinels),
+        login,
+    ))
 }
 
 /// `login@host,host`
@@ -220,7 +224,7 @@ fn read_cluster(location: &str) -> Result<Read, &'static str> {
     }
     let (hosts, login) = read_hosts(authority, 6379, "")?;
     let name = hosts.first().map(Address::to_string);
-    Ok((name.unwrap_or_default(), Place::Cluster(hosts), login))
+    Ok((name.unwrap_or_default(), Endpoint::Cluster(hosts), login))
 }
 
 /// Reads several hosts with one login. Each host is read as a URL of its own.

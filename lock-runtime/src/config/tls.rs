@@ -17,7 +17,7 @@ mod enabled {
     use super::{Arc, Connector, Connectors, NodeUrl};
     use crate::config::node_url::TlsFiles;
     use crate::node::redis::tls::Tls;
-    use crate::node::redis::{Address, Place};
+    use crate::node::redis::{Address, Endpoint};
 
     impl Connectors {
         /// `settings`: the ones that are not in the URL. The error never quotes the content of a file.
@@ -37,10 +37,10 @@ mod enabled {
                 (Some(_), Some(tls)) => tls,
                 (Some(files), None) => of_files(files),
             };
-            let hosts = match &server.place {
-                Place::Server(host) => std::slice::from_ref(host),
-                Place::Sentinels(sentinels) => &sentinels.hosts,
-                Place::Cluster(hosts) => hosts,
+            let hosts = match &server.endpoint {
+                Endpoint::Server(host) => std::slice::from_ref(host),
+                Endpoint::Sentinels(sentinels) => &sentinels.hosts,
+                Endpoint::Cluster(hosts) => hosts,
             };
             let cannot = |host: &Address| match host {
                 Address::Tcp(host, _) => !Connector::can_verify(host),

@@ -15,7 +15,7 @@ use crate::util::random::random;
 const SWEEP_EVERY: usize = 64;
 
 /// The longest timeout that PostgreSQL accepts.
-const MOST_MILLIS: u128 = (1 << 31) - 1;
+const MAX_MILLIS: u128 = (1 << 31) - 1;
 
 #[derive(Debug)]
 pub(crate) struct Rows {
@@ -30,7 +30,7 @@ pub(crate) struct Rows {
 
 /// Why the rows cannot get their receipt.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum NotOurs {
+pub(super) enum ClaimError {
     /// A row has another owner or a new result, or is missing.
     Claimed,
     /// The name of the table now means another table.
@@ -73,7 +73,7 @@ impl Rows {
     ) -> Result<Vec<u8>, DatabaseError> {
         let (dialect, mut answer) = (session.dialect(), Vec::new());
         let statements = dialect.statements(self.keys.len());
-        let millis = longest_pause.map(|pause| pause.as_millis().min(MOST_MILLIS).to_string());
+        let millis = longest_pause.map(|pause| pause.as_millis().min(MAX_MILLIS).to_string());
         let claim = millis
             .as_ref()
             .map_or(statements.claim, |_| statements.hold);
@@ -93,7 +93,7 @@ impl Rows {
         session: &mut impl Session,
         receipt: &[u8],
         millis: u128,
-    ) -> Result<Result<(), NotOurs>, DatabaseError> {
+    ) -> Result<Result<(), ClaimError>, DatabaseError> {
         let (dialect, millis) = (session.dialect(), millis.to_string());
         let end = dialect.statements(self.keys.len()).end;
         let batches = self.batches(dialect);
@@ -104,10 +104,10 @@ impl Rows {
             let answer = session.query(end, &parameters).await?.unwrap_or_default();
             let words: Vec<_> = answer.split(|byte| *byte == b' ').collect();
             return Ok(Err(match *words {
-                [_, table, b"open"] if table != self.table => NotOurs::OtherTable,
+                [_, table, b"open"] if table != self.table => ClaimError::OtherTable,
                 [ended, _, b"open"] if ended == all.as_bytes() => continue,
-                [_, _, b"open"] => NotOurs::Claimed,
-                _ => NotOurs::Ended,
+                [_, _, b"open"] => ClaimError::Claimed,
+                _ => ClaimError::Ended,
             }));
         }
         Ok(Ok(()))

@@ -11,7 +11,7 @@ use crate::util::fmt::{Long, Utc};
 use crate::util::wall_clock::{after, span};
 
 /// By how much a tick may be later than the clock of the database.
-const MOST_AHEAD: Duration = Duration::from_secs(3600);
+const MAX_AHEAD: Duration = Duration::from_secs(3600);
 
 /// Passes `done` on, unless the tick of the call or that of its receipt is too late. `now`: the milliseconds of the database.
 pub(super) fn check_ticks(
@@ -26,7 +26,7 @@ pub(super) fn check_ticks(
         return done;
     };
     let time = |millis| after(UNIX_EPOCH, Duration::from_millis(millis));
-    let most = MOST_AHEAD.saturating_add(lease.quorum.wall_clock.advanced_by_test());
+    let most = MAX_AHEAD.saturating_add(lease.quorum.wall_clock.advanced_by_test());
     let too_far = |tick| Some(span(time(now), tick)).filter(|ahead| *ahead > most);
     let reason = if let Some(ahead) = too_far(due) {
         format!(

@@ -13,7 +13,7 @@ use crate::options::LockOptions;
 use crate::quorum::Quorum;
 use crate::util::random::random;
 
-const SHORTEST_LIMIT: Duration = Duration::from_secs(10);
+const MIN_LIMIT: Duration = Duration::from_secs(10);
 
 /// The times of one call.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +39,7 @@ impl<'a> Limits<'a> {
 
     /// The time for the last statement, for the commit, and for a rollback.
     pub(super) fn step(self) -> Duration {
-        self.ttl.max(SHORTEST_LIMIT)
+        self.ttl.max(MIN_LIMIT)
     }
 
     /// Runs one such step. The error is its limit.
@@ -56,7 +56,7 @@ pub(super) fn answered<T>(
 ) -> Result<T, DatabaseError> {
     step.unwrap_or_else(|limit| {
         session.discard();
-        let rule = format!("the limit is one `ttl`, and at least {SHORTEST_LIMIT:?}");
+        let rule = format!("the limit is one `ttl`, and at least {MIN_LIMIT:?}");
         Err(DatabaseError::new(
             None,
             format!("{} ({rule})", no_answer(limit)),

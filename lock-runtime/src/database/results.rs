@@ -52,7 +52,7 @@ pub(crate) struct ResultRow<D> {
 }
 
 /// What the row has, for a function with `remember`.
-enum Has {
+enum RowState {
     Nothing,
     Mark(Mark),
     Result(Content),
@@ -80,13 +80,13 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         &self,
         limits: Limits<'a>,
         sweeps: Option<&'static str>,
-    ) -> Result<(Row<'a, D::Session>, Has), LockError> {
+    ) -> Result<(Row<'a, D::Session>, RowState), LockError> {
         let row =
             locked_row::lock(&self.database, limits, self.options.first_key(), sweeps).await?;
         let has = match row.found.as_ref().map(receipt::Stored::read) {
-            None => Has::Nothing,
-            Some(Some(Receipt::Mark(mark))) => Has::Mark(mark),
-            Some(Some(Receipt::Done(Done::Result(result)))) => Has::Result(result),
+            None => RowState::Nothing,
+            Some(Some(Receipt::Mark(mark))) => RowState::Mark(mark),
+            Some(Some(Receipt::Done(Done::Result(result)))) => RowState::Result(result),
             Some(_) => return Err(receipt::unreadable(&self.options)),
         };
         Ok((row, has))
@@ -98,9 +98,9 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         let is_in_sqlite = row.dialect() == Dialect::Sqlite;
         self.is_in_sqlite.store(is_in_sqlite, Ordering::Release);
         let refusal = match has {
-            Has::Result(result) => return row.confirm().await.map(|()| Some(result)),
-            Has::Mark(mark) => Some(mark.refusal(&self.options)),
-            Has::Nothing => None,
+            RowState::Result(result) => return row.confirm().await.map(|()| Some(result)),
+            RowState::Mark(mark) => Some(mark.refusal(&self.options)),
+            RowState::Nothing => None,
         };
         row.leave().await;
         match refusal {
@@ -152,9 +152,9 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         is_late: bool,
     ) -> Result<Option<Content>, LockError> {
         let (row, has) = self.lock(limits, None).await?;
-        let has_own_mark = matches!(&has, Has::Mark(mark) if self.mark_ends.get() == Some(&row.end_after(mark.left)));
+        let has_own_mark = matches!(&has, RowState::Mark(mark) if self.mark_ends.get() == Some(&row.end_after(mark.left)));
         let first = match has {
-            Has::Result(first) => {
+            RowState::Result(first) => {
                 let is_own = row.found.as_ref().is_some_and(|found| found.text == text);
                 row.confirm().await?;
                 (!is_own).then_some(first)
@@ -168,7 +168,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 // A commit without an answer may have replaced it too.
                 let may_be_written =
                     matches!(written, Ok(()) | Err(LockError::CommitUnknown { .. }));
-                if matches!(has, Has::Mark(_)) && !has_own_mark && may_be_written {
+                if matches!(has, RowState::Mark(_)) && !has_own_mark && may_be_written {
                     self.has_replaced_mark.store(true, Ordering::Release);
                 }
                 written.map(|()| None)?
@@ -231,19 +231,19 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             owner: None,
         };
         match has {
-            Has::Result(_) => {
+            RowState::Result(_) => {
                 row.leave().await;
                 return Err(LockError::busy(&key, Duration::ZERO, Vec::new()));
             }
-            Has::Mark(found) => {
+            RowState::Mark(found) => {
                 mark = Mark {
                     owner: None,
                     ..found
                 }
             }
             // The table keeps that doubt, even if Redis loses it.
-            Has::Nothing if in_redis.is_some() => {}
-            Has::Nothing => {
+            RowState::Nothing if in_redis.is_some() => {}
+            RowState::Nothing => {
                 let owner = self.quorum.new_owner().map_err(|_| no_owner())?;
                 mark.owner = Some(self.owner.get_or_init(|| owner).clone());
                 mark.request_hash = self.options.request_hash().map(Box::from);
@@ -267,7 +267,9 @@ impl<D: Database + Send + 'static> ResultRow<D> {
 
     async fn delete_own_mark(&self, limits: Limits<'_>) -> Result<(), LockError> {
         match self.lock(limits, None).await? {
-            (row, Has::Mark(mark)) if mark.owner.as_ref() == self.owner.get() => row.clear().await,
+            (row, RowState::Mark(mark)) if mark.owner.as_ref() == self.owner.get() => {
+                row.clear().await
+            }
             // An earlier try may have deleted the mark, and a failover could still lose that commit.
             (row, _) => row.confirm().await,
         }

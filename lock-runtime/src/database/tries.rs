@@ -18,7 +18,7 @@ const TIME_TO_ANSWER: Duration = Duration::from_secs(2);
 const PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
 /// If the rows are the lock, it is normal to wait for them, and later callers overtake one that pauses.
-const LONGEST_PAUSE_FOR_LOCK: Duration = Duration::from_millis(20);
+const MAX_PAUSE_FOR_LOCK: Duration = Duration::from_millis(20);
 
 /// Each wait for a connection in this process has a clone. With many of them, a call is probably queued in its pool.
 static WAITS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
@@ -75,7 +75,7 @@ pub(super) async fn open<D: Database, O: Opening>(
     } = limits;
     let began = quorum.runtime.now();
     let failed = |error| explain(key.clone(), Step::Begin, &error);
-    let longest = limits.busy_after.map(|_| LONGEST_PAUSE_FOR_LOCK);
+    let longest = limits.busy_after.map(|_| MAX_PAUSE_FOR_LOCK);
     let mut backoff = Backoff::new(PAUSE.0, longest.unwrap_or(PAUSE.1));
     let mut table = Table::Unknown;
     loop {

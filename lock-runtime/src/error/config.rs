@@ -1,7 +1,7 @@
 //! Why a manager cannot be built or installed.
 
 /// How many nodes a manager can have.
-pub(crate) const MOST_NODES: usize = 63;
+pub(crate) const MAX_NODES: usize = 63;
 
 /// The reason a manager could not be built. It never contains a password.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,7 +14,7 @@ pub enum ConfigError {
     NoNodes,
 
     /// More than 63 nodes are configured.
-    #[error("{0} lock nodes are configured, but at most {max} are possible; use 3 or 5", max = MOST_NODES)]
+    #[error("{0} lock nodes are configured, but at most {max} are possible; use 3 or 5", max = MAX_NODES)]
     TooManyNodes(usize),
 
     /// A node is invalid, or requires a feature that is not enabled.

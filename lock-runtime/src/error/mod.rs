@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::key::LockKey;
 
-pub(crate) use config::MOST_NODES;
+pub(crate) use config::MAX_NODES;
 pub use config::{AlreadyInstalled, ConfigError};
 pub use last_run::LastRun;
 pub(crate) use message::Redacted;

@@ -10,7 +10,7 @@ use crate::util::fmt::Long;
 use crate::util::mutex::Locked;
 
 /// For how many keys a manager stores the job.
-const MOST_KEYS: usize = 4096;
+const MAX_KEYS: usize = 4096;
 
 pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
     let name = options.name;
@@ -25,7 +25,7 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
     let job = describe(options);
     let before = {
         let mut jobs = manager.jobs.locked();
-        if jobs.len() >= MOST_KEYS {
+        if jobs.len() >= MAX_KEYS {
             jobs.clear();
         }
         jobs.insert(options.first_key(), job.clone())

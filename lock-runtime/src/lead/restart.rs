@@ -18,7 +18,7 @@ use crate::util::time::now;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 /// A task must work again within ten seconds after the cause of its failures is gone.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 /// After this time without a failure, the next pause is the first one.
 const HEALTHY: Duration = Duration::from_secs(60);
@@ -81,7 +81,7 @@ impl RestartingLead {
             }
             let acquirer = &self.0.locks.inner.acquirer;
             acquirer.pause(async move { sleep(pause).await }).await?;
-            pause = pause.saturating_mul(2).min(LONGEST_PAUSE);
+            pause = pause.saturating_mul(2).min(MAX_PAUSE);
         }
     }
 

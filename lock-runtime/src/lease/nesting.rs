@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
 use std::sync::{Arc, OnceLock};
 
-use super::turns::Turns;
+use super::turns::TransactionGate;
 use super::{LeaseInner, current};
 use crate::options::{Body, OnLost};
 use crate::quorum::expiry::End;
@@ -26,7 +26,7 @@ pub(super) struct Nesting {
     commits: AtomicUsize,
     /// It is counted in `commits` of the locks around it.
     is_committing: AtomicBool,
-    turns: OnceLock<Arc<Turns>>,
+    turns: OnceLock<Arc<TransactionGate>>,
 }
 
 impl Nesting {
@@ -121,7 +121,7 @@ impl LeaseInner {
     }
 
     /// The turns of the transactions inside its function.
-    pub(crate) fn turns(&self) -> &Arc<Turns> {
+    pub(crate) fn turns(&self) -> &Arc<TransactionGate> {
         self.nesting.turns.get_or_init(Arc::default)
     }
 }

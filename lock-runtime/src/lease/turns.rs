@@ -9,7 +9,7 @@ use tokio::task::yield_now;
 
 /// A transaction also claims the rows of its enclosing locks. Without turns, the transactions under one lock would displace each other.
 #[derive(Debug)]
-pub(crate) struct Turns {
+pub(crate) struct TransactionGate {
     /// Only the first caller of this queue waits for `free`.
     queue: Semaphore,
     /// Each caller that skips the queue has a clone.
@@ -20,9 +20,9 @@ pub(crate) struct Turns {
 
 /// It is no permit of tokio, because Clippy would then report `significant_drop_tightening` in each guarded function.
 #[derive(Debug)]
-pub(crate) struct TransactionSlot(Arc<Turns>);
+pub(crate) struct TransactionSlot(Arc<TransactionGate>);
 
-impl Default for Turns {
+impl Default for TransactionGate {
     fn default() -> Self {
         Self {
             queue: Semaphore::new(1),
@@ -33,7 +33,7 @@ impl Default for Turns {
     }
 }
 
-impl Turns {
+impl TransactionGate {
     pub(crate) async fn wait(self: &Arc<Self>, skips_queue: bool) -> TransactionSlot {
         let skipping = skips_queue.then(|| Arc::clone(&self.skipping));
         let _first = match skipping {

@@ -5,7 +5,7 @@
 //!
 //! | the lock is handed over if | because |
 //! |---|---|
-//! | it was acquired from the nodes less than [`LONGEST`] ago, and was handed over less than [`MAX_HANDOVERS`] times | other processes wait |
+//! | it was acquired from the nodes less than [`MAX_AGE`] ago, and was handed over less than [`MAX_HANDOVERS`] times | other processes wait |
 //! | the next caller wants only this lock, with the same TTL | the nodes know one TTL |
 //! | at least 95 % of its usable time is left | the next caller asked for all of it |
 //! | there is a fencing token for the next caller, if it needs one | tokens have to grow |
@@ -21,7 +21,7 @@ use super::{HandoverNeeds, Turn};
 use crate::quorum::rules::validity;
 use crate::quorum::{Found, Grant, Release};
 
-const LONGEST: Duration = Duration::from_millis(50);
+const MAX_AGE: Duration = Duration::from_millis(50);
 
 /// So many fencing tokens are reserved.
 const MAX_HANDOVERS: u32 = 1_000;
@@ -53,7 +53,7 @@ pub(crate) fn pass_on(turn: Turn, grant: Grant) -> Option<Release> {
 }
 
 pub(super) fn may_go_on(grant: &Grant, now: Instant) -> bool {
-    now.saturating_duration_since(grant.sent) < LONGEST
+    now.saturating_duration_since(grant.sent) < MAX_AGE
         && grant.handovers + 1 < MAX_HANDOVERS
         && grant.keep_until.is_none_or(|until| until <= now)
         && grant.quorum.lifecycle.is_open()

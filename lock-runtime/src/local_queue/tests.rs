@@ -10,7 +10,7 @@ use tokio::time::advance;
 use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePlace, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Kept, KeptResult, Lookup, Recall};
+use crate::node::{Kept, KeptResult, Lookup, ResultLookup};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{NotAcquired, Origin};
 use crate::util::time;
@@ -280,7 +280,7 @@ async fn a_step_does_not_look_at_all_waiters() {
     for place in places {
         assert!(!turn.needs_answer());
         turn.record_done(
-            Some(Lookup::Result(Recall::IgnoreResult)),
+            Some(Lookup::Result(ResultLookup::IgnoreResult)),
             &Kept::Result(result.clone()),
         );
         record_lease(&turn, GRACE);

@@ -13,7 +13,7 @@ use crate::quorum::Quorum;
 use crate::telemetry::Meters;
 
 /// How many jobs read their last run at a time. Renewals use the same connections, and would wait behind more.
-const MOST_READS: usize = 256;
+const MAX_READS: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct ManagerInner {
@@ -42,7 +42,7 @@ impl ManagerInner {
             all_jobs_are_due: false,
             meters: Meters::new(),
             reruns: Arc::default(),
-            reads_of_jobs: Semaphore::new(MOST_READS),
+            reads_of_jobs: Semaphore::new(MAX_READS),
             jobs: Mutex::default(),
             remembering: Mutex::default(),
         }

@@ -29,14 +29,14 @@ pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 /// Every kind of node refuses the same keys, so that a test in memory finds such a key.
 pub(crate) use redis::keys::{
-    MOST_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
+    MAX_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
 };
 pub(crate) use reply::{Receive, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use stored::record::{
-    Counts, EARLY_DIVISOR, Job, KeptRecord, MOST_AHEAD, Order, Record, TOKEN_LIMIT, latest,
+    Counts, EARLY_DIVISOR, Job, KeptRecord, MAX_AHEAD, Order, Record, TOKEN_LIMIT, latest,
 };
-pub(crate) use stored::result::{Content, KeptResult, Kind, Recall, ResultLimit};
+pub(crate) use stored::result::{Content, KeptResult, Kind, ResultLimit, ResultLookup};
 pub(crate) use stored::{Kept, KeptMark, Lookup};
 pub(crate) use watch::Watch;
 

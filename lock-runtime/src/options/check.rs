@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 
 use super::{LockOptions, NO_TTL};
 use crate::error::LockError;
-use crate::node::MOST_PERMITS;
+use crate::node::MAX_PERMITS;
 use crate::quorum::rules::validity;
 use crate::quorum::{Schedule, Tick};
 use crate::telemetry::SETTING_LINES;
@@ -103,9 +103,9 @@ impl LockOptions {
             reason.clone()
         } else if self
             .permits
-            .is_some_and(|permits| !(1..=MOST_PERMITS).contains(&permits))
+            .is_some_and(|permits| !(1..=MAX_PERMITS).contains(&permits))
         {
-            format!("`permits` must be from 1 to {MOST_PERMITS}")
+            format!("`permits` must be from 1 to {MAX_PERMITS}")
         } else if let (Some(_), Some((_, other))) = (self.permits, other) {
             format!("`permits` cannot be combined with {other}; {PERMIT_AROUND}")
         } else if remembers && self.keys.len() > 1 && !self.has_transaction() {

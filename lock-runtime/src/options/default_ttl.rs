@@ -7,8 +7,8 @@ use super::{LockOptions, NO_TTL};
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
 /// Half of the shortest period. If another setting is invalid, the error then names that one.
-const SHORTEST_FOR_JOB: Duration = Duration::from_millis(50);
-const SHORTEST: Duration = Duration::from_millis(3);
+const MIN_FOR_JOB: Duration = Duration::from_millis(50);
+const MIN_TTL: Duration = Duration::from_millis(3);
 
 impl LockOptions {
     /// Sets the default, unless the TTL decides when the lock ends. `time_to_begin` returns for how long a run of the job may begin.
@@ -19,10 +19,10 @@ impl LockOptions {
         time_to_begin: impl FnOnce(&Self) -> Option<Duration>,
     ) {
         if self.ttl == NO_TTL && self.extend && self.hold_at_least.is_zero() {
-            let for_job = time_to_begin(self).map(|time| SHORTEST_FOR_JOB.max(time / 2));
+            let for_job = time_to_begin(self).map(|time| MIN_FOR_JOB.max(time / 2));
             let limits = [for_job, self.max_hold(), Some(max_ttl)].into_iter();
             let ttl = limits.flatten().fold(DEFAULT_TTL, Duration::min);
-            self.ttl = ttl.max(SHORTEST);
+            self.ttl = ttl.max(MIN_TTL);
         }
     }
 }

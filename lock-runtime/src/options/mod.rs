@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::HandoverNeeds;
-use crate::node::{Lookup, Recall};
+use crate::node::{Lookup, ResultLookup};
 use crate::quorum::{Origin, Schedule};
 
 pub(crate) use tick_unit::check_unit;
@@ -117,7 +117,7 @@ pub(crate) struct Remembering {
 const NO_TTL: Duration = Duration::new(u64::MAX, 1);
 
 /// The longest time for which a call waits for the database, even with `wait = forever`.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const MAX_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
 /// The room for a fencing token on a node.
 const TOKEN_BYTES: usize = 256;
@@ -180,8 +180,8 @@ impl LockOptions {
 
     /// How long a transaction waits for its turn, and then for its rows.
     pub(crate) fn patience(&self) -> Duration {
-        let wait = self.wait.unwrap_or(LONGEST_PATIENCE);
-        wait.saturating_add(self.ttl).min(LONGEST_PATIENCE)
+        let wait = self.wait.unwrap_or(MAX_PATIENCE);
+        wait.saturating_add(self.ttl).min(MAX_PATIENCE)
     }
 
     /// How long a result is stored.
@@ -206,7 +206,7 @@ impl LockOptions {
                 Storage::Nodes => Some(0),
                 _ => self.needs_token().then_some(TOKEN_BYTES),
             };
-            return Some(Lookup::Result(Recall::First { room }));
+            return Some(Lookup::Result(ResultLookup::First { room }));
         }
         self.schedule.map(|schedule| Lookup::Job(schedule.job()))
     }

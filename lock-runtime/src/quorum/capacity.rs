@@ -11,7 +11,7 @@ use crate::error::LockError;
 use crate::key::LockKey;
 
 /// How many locks a manager holds or waits for.
-pub(super) const MOST_LOCKS: usize = 500_000;
+pub(super) const MAX_LOCKS: usize = 500_000;
 
 /// How many renewals, and how many releases, are sent to a node before it answers. A node that executes 4,000 requests
 /// per second answers all of them in time. Without a window, a burst would look like nodes that do not answer.
@@ -90,9 +90,9 @@ impl Quorum {
         let wanted = capacity.wanted.fetch_add(locks, Ordering::Relaxed) + locks;
         let admitted = Admitted { capacity, locks };
         match keys.first() {
-            Some(key) if wanted + self.lifecycle.grants.count() > MOST_LOCKS => {
+            Some(key) if wanted + self.lifecycle.grants.count() > MAX_LOCKS => {
                 let reason = format!(
-                    "it holds or waits for at most {MOST_LOCKS} locks; start fewer calls at a time"
+                    "it holds or waits for at most {MAX_LOCKS} locks; start fewer calls at a time"
                 );
                 Err(LockError::overloaded(key, reason))
             }

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::grant::Grant;
 use super::round::Round;
 use super::rules::votes::{Decision, majority};
-use super::{LockAttempt, NotAcquired, Quorum};
+use super::{AcquireRequest, NotAcquired, Quorum};
 use crate::node::Answer;
 use crate::util::time::between;
 
@@ -50,9 +50,9 @@ fn pause(number: u32) -> Duration {
 /// Continues after a split vote, until a client has the lock. See the [module](self).
 pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
     let quorum = Arc::clone(&split.grant.quorum);
-    let wanted = split.wanted.clone();
+    let request = split.request.clone();
     let ranks = quorum.ranks(&split.grant.owner.key);
-    let until = patience(&quorum, wanted.ttl);
+    let until = patience(&quorum, request.ttl);
     let mut round = split;
     if has_first_node(&round, &ranks) {
         match lead(&round, until).await {
@@ -72,7 +72,7 @@ pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
         drop(round);
         sleep(pause(number)).await;
 
-        round = Round::new(&quorum, &wanted)?;
+        round = Round::new(&quorum, &request)?;
         let decision = round.look().await;
         if let Decision::Busy | Decision::NoQuorum = decision {
             return round.conclude(decision).await;
@@ -93,16 +93,16 @@ pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
 /// Asks one node before the others. See the [module](self).
 pub(super) async fn acquire_in_order(
     quorum: &Arc<Quorum>,
-    wanted: &LockAttempt,
+    request: &AcquireRequest,
 ) -> Result<Grant, NotAcquired> {
-    let round = Round::new(quorum, wanted)?;
+    let round = Round::new(quorum, request)?;
     let ranks = quorum.ranks(&round.grant.owner.key);
     let may_fail = ranks.len() - majority(ranks.len());
     for &first in ranks.iter().take(may_fail + 1) {
         // One record is no proof that the job is done.
         if round.ask_one(first).await || round.is_done_at(first) {
             round.ask(|_| true);
-            let decision = lead(&round, patience(quorum, wanted.ttl)).await;
+            let decision = lead(&round, patience(quorum, request.ttl)).await;
             return round.conclude(decision).await;
         }
         if let Some(Ok(Answer::Held(_))) = round.reply(first) {
@@ -125,7 +125,8 @@ async fn lead(round: &Round, until: Instant) -> Decision {
     let lifecycle = &round.grant.quorum.lifecycle;
     for number in 0..MAX_REPEATS {
         match round.decide().await {
-            Decision::Split if Instant::now() < until && lifecycle.admits(round.wanted.origin) => {}
+            Decision::Split if Instant::now() < until && lifecycle.admits(round.request.origin) => {
+            }
             decision => return decision,
         }
         sleep(pause(number)).await;

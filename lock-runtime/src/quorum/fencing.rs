@@ -17,7 +17,7 @@ pub(super) const ROUNDS: u32 = 8;
 
 /// A stored token that is further ahead of the clock does not raise the tokens of other keys. It comes from a wrong
 /// clock or from another program.
-const MOST_AHEAD: Duration = Duration::from_secs(24 * 3600);
+const MAX_AHEAD: Duration = Duration::from_secs(24 * 3600);
 
 /// Creates the fencing tokens of a manager.
 #[derive(Clone)]
@@ -61,7 +61,7 @@ impl Fences {
 
     /// Later proposals begin after this block, so that they need no second round.
     pub(super) fn learn(&self, block: Block) {
-        let limit = (self.clock)().checked_add(MOST_AHEAD);
+        let limit = (self.clock)().checked_add(MAX_AHEAD);
         if limit.is_some_and(|limit| block.last() <= proposal(limit, 0, 1).token()) {
             self.record(block);
         }

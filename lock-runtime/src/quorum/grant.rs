@@ -12,7 +12,7 @@ use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
 use super::stored::Found;
-use super::{LockAttempt, Quorum};
+use super::{AcquireRequest, Quorum};
 use crate::key::LockKey;
 use crate::node::{Fence, Kept, Ownership, Token};
 use crate::telemetry::CallMetrics;
@@ -48,16 +48,16 @@ pub(crate) struct Grant {
 impl Grant {
     pub(super) fn new(
         quorum: &Arc<Quorum>,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
     ) -> Result<Self, getrandom::Error> {
-        let LockAttempt {
+        let AcquireRequest {
             key, ttl, tokens, ..
-        } = wanted;
-        let token = match &wanted.held_as {
+        } = request;
+        let token = match &request.held_as {
             Some(token) => Token::clone(token),
             None => quorum.tokens.fresh(quorum.label.as_ref())?,
         };
-        let wire = wanted.permit.clone();
+        let wire = request.permit.clone();
         quorum.lifecycle.grants.enter();
         Ok(Self {
             quorum: Arc::clone(quorum),
@@ -72,7 +72,7 @@ impl Grant {
             releases_in_background: false,
             handovers: 0,
             found: Found::Nothing,
-            keeps_lock: wanted.held_as.is_some(),
+            keeps_lock: request.held_as.is_some(),
             success: None,
             is_released: false,
         })
@@ -84,7 +84,7 @@ impl Grant {
         key: &LockKey,
         ttl: Duration,
     ) -> Result<Self, getrandom::Error> {
-        Self::new(quorum, &LockAttempt::new(key, ttl))
+        Self::new(quorum, &AcquireRequest::new(key, ttl))
     }
 
     /// The end of the lease. If the TTL is too short, it has ended already.

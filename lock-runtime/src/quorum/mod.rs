@@ -38,8 +38,8 @@ use tokio::sync::SemaphorePermit;
 use crate::error::{LockError, NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{
-    Deadline, LockOwner, Lookup, Node, NodeError, Pending, Recall, Remaining, ResultLimit, Token,
-    Tokens,
+    Deadline, LockOwner, Lookup, Node, NodeError, Pending, Remaining, ResultLimit, ResultLookup,
+    Token, Tokens,
 };
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
@@ -107,7 +107,7 @@ pub(crate) struct Quorum {
 
 /// A lock that a caller wants from the nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct LockAttempt {
+pub(crate) struct AcquireRequest {
     pub(crate) key: LockKey,
     /// The key in Redis, if it is that of a permit.
     pub(crate) permit: Option<Arc<str>>,
@@ -124,7 +124,7 @@ pub(crate) struct LockAttempt {
     pub(crate) held_as: Option<Arc<Token>>,
 }
 
-impl LockAttempt {
+impl AcquireRequest {
     /// A plain lock for a new call.
     pub(crate) fn new(key: &LockKey, ttl: Duration) -> Self {
         Self {
@@ -209,20 +209,20 @@ impl Quorum {
     /// Makes one attempt to get a lock, which can need several rounds.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        if !self.wait_for_startup(wanted.origin).await {
-            return Err(LockError::shutting_down(&wanted.key).into());
+        if !self.wait_for_startup(request.origin).await {
+            return Err(LockError::shutting_down(&request.key).into());
         }
-        let mut earlier = self.background.on_its_way(&wanted.key);
+        let mut earlier = self.background.pending(&request.key);
         loop {
             let release = {
-                let acquired = if let Some(Lookup::Result(_)) = wanted.lookup {
-                    Box::pin(self.recall(wanted, strategy)).await
+                let acquired = if let Some(Lookup::Result(_)) = request.lookup {
+                    Box::pin(self.recall(request, strategy)).await
                 } else {
-                    let _place = self.begin_attempt(wanted).await?;
-                    self.ask(wanted, strategy).await
+                    let _permit = self.begin_attempt(request).await?;
+                    self.dispatch(request, strategy).await
                 };
                 match (acquired, earlier.take()) {
                     (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
@@ -233,15 +233,18 @@ impl Quorum {
         }
     }
 
-    async fn begin_attempt(&self, wanted: &LockAttempt) -> Result<SemaphorePermit<'_>, LockError> {
-        let place = self.pacing.attempt(wanted.origin).await;
-        let place = place.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
+    async fn begin_attempt(
+        &self,
+        request: &AcquireRequest,
+    ) -> Result<SemaphorePermit<'_>, LockError> {
+        let permit = self.pacing.attempt(request.origin).await;
+        let permit = permit.ok_or_else(|| LockError::shutting_down(&request.key))?;
         // A second proposal of a result is not renewed.
-        if wanted.lookup != Some(Lookup::Result(Recall::IgnoreResult)) {
-            self.capacity.check_renewals(&wanted.key)?;
+        if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
+            self.capacity.check_renewals(&request.key)?;
         }
-        self.backlogs.send_now(&wanted.key);
-        Ok(place)
+        self.backlogs.send_now(&request.key);
+        Ok(permit)
     }
 
     /// Returns false if a shutdown ends the wait.
@@ -267,12 +270,12 @@ impl Quorum {
     ) -> Result<Grant, LockError> {
         /// If the process dies, the lock ends after this time.
         const TTL: Duration = Duration::from_secs(10);
-        let wanted = LockAttempt {
+        let request = AcquireRequest {
             tokens: 1,
             lookup: Some(lookup),
-            ..LockAttempt::new(key, TTL.min(max_ttl))
+            ..AcquireRequest::new(key, TTL.min(max_ttl))
         };
-        let acquired = self.acquire(&wanted, Strategy::AllAtOnce).await;
+        let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {
             LockError::NoQuorum { reason, votes, .. } => {
                 LockError::no_quorum(key, format!("was not cleared: {reason}"), votes)
@@ -281,36 +284,36 @@ impl Quorum {
         })
     }
 
-    async fn ask(
+    async fn dispatch(
         self: &Arc<Self>,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
         if strategy == Strategy::FirstNodeFirst {
-            return Box::pin(contention::acquire_in_order(self, wanted)).await;
+            return Box::pin(contention::acquire_in_order(self, request)).await;
         }
-        match self.attempt(wanted).await {
+        match self.run_round(request).await {
             // The nodes may be new. Then they only have no vote until a client gives it to them.
             Err(NotAcquired::Refused(error))
                 if lacks_votes(&error) && Box::pin(bootstrap(self)).await =>
             {
-                Box::pin(self.attempt(wanted)).await
+                Box::pin(self.run_round(request)).await
             }
             result => result,
         }
     }
 
-    async fn attempt(self: &Arc<Self>, wanted: &LockAttempt) -> Result<Grant, NotAcquired> {
+    async fn run_round(self: &Arc<Self>, request: &AcquireRequest) -> Result<Grant, NotAcquired> {
         // A caller that has the lock already cannot change its token.
-        let mut may_repeat = wanted.held_as.is_none();
+        let mut may_repeat = request.held_as.is_none();
         loop {
-            let round = Round::new(self, wanted)?;
+            let round = Round::new(self, request)?;
             round.ask(|_| true);
             let mut decision = round.decide().await;
             if decision != Decision::Granted && Box::pin(round.clear_outdated()).await {
                 decision = round.decide().await;
             }
-            if decision == Decision::Split && wanted.large_result().is_none() {
+            if decision == Decision::Split && request.large_result().is_none() {
                 self.counters.split_votes.add();
                 return Box::pin(contention::settle(round)).await;
             }

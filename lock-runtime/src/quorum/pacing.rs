@@ -4,11 +4,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Origin;
 
-const MOST_ATTEMPTS: usize = 256;
+const MAX_ATTEMPTS: usize = 256;
 
 /// The bytes of large results that each node is asked for at a time. A link with 1 MB/s carries them within the default
 /// `node_timeout`. A larger result is read alone.
-const MOST_BYTES: u32 = 256 * 1024;
+const MAX_BYTES: u32 = 256 * 1024;
 
 /// Limits the attempts that run at a time. Otherwise they would fill the connections, and healthy nodes would look silent.
 /// Work that has begun has places of its own, so it never waits behind new calls.
@@ -27,8 +27,8 @@ struct Places {
 impl Default for Places {
     fn default() -> Self {
         Self {
-            attempts: Semaphore::new(MOST_ATTEMPTS),
-            bytes: Semaphore::new(MOST_BYTES as usize),
+            attempts: Semaphore::new(MAX_ATTEMPTS),
+            bytes: Semaphore::new(MAX_BYTES as usize),
         }
     }
 }
@@ -41,14 +41,14 @@ impl Pacing {
 
     /// Waits until the connections have room for a result of this size. `None`: the manager has stopped.
     pub(super) async fn result(&self, origin: Origin, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let bytes = u32::try_from(bytes).map_or(MOST_BYTES, |bytes| bytes.min(MOST_BYTES));
+        let bytes = u32::try_from(bytes).map_or(MAX_BYTES, |bytes| bytes.min(MAX_BYTES));
         self.of(origin).bytes.acquire_many(bytes).await.ok()
     }
 
     pub(super) fn close(&self) {
-        for places in [&self.new, &self.running] {
-            places.attempts.close();
-            places.bytes.close();
+        for permits in [&self.new, &self.running] {
+            permits.attempts.close();
+            permits.bytes.close();
         }
     }
 

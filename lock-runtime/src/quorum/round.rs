@@ -11,14 +11,14 @@ use super::rules::votes::Decision;
 use super::stored::record;
 use super::verdict::refusal::{self, is_objection};
 use super::verdict::{NotAcquired, done, lacks_record, verdict};
-use super::{LockAttempt, Quorum};
+use super::{AcquireRequest, Quorum};
 use crate::error::LockError;
 use crate::node::{Action, Answer, Kept, Lookup, NodeCommand};
 use crate::telemetry::{self, QuorumOutcome};
 
 pub(super) struct Round {
     pub(super) grant: Grant,
-    pub(super) wanted: LockAttempt,
+    pub(super) request: AcquireRequest,
     pub(super) replies: Arc<Inbox<Count>>,
     /// A node was asked again, although it may have granted the earlier request.
     is_unsure: AtomicBool,
@@ -26,25 +26,25 @@ pub(super) struct Round {
 
 impl Round {
     /// Sends nothing yet. The lease counts from now.
-    pub(super) fn new(quorum: &Arc<Quorum>, wanted: &LockAttempt) -> Result<Self, LockError> {
-        let key = &wanted.key;
-        let grant = Grant::new(quorum, wanted).map_err(|error| {
+    pub(super) fn new(quorum: &Arc<Quorum>, request: &AcquireRequest) -> Result<Self, LockError> {
+        let key = &request.key;
+        let grant = Grant::new(quorum, request).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");
             LockError::no_quorum(key, reason, Vec::new())
         })?;
-        if let Some(remaining) = &wanted.remaining {
+        if let Some(remaining) = &request.remaining {
             grant.owner.remaining.get_or_init(|| Arc::clone(remaining));
         }
-        if let Some(limit) = &wanted.result_limit {
+        if let Some(limit) = &request.result_limit {
             grant.owner.result_limit.get_or_init(|| Arc::clone(limit));
         }
         // After the grant was counted. Otherwise a shutdown could miss it.
-        if !quorum.lifecycle.admits(wanted.origin) {
+        if !quorum.lifecycle.admits(request.origin) {
             return Err(LockError::shutting_down(key));
         }
         Ok(Self {
             grant,
-            wanted: wanted.clone(),
+            request: request.clone(),
             is_unsure: AtomicBool::new(false),
             replies: inbox(quorum),
         })
@@ -52,7 +52,7 @@ impl Round {
 
     /// Requests the lock from the chosen nodes that have not granted it.
     pub(super) fn ask(&self, chosen: impl Fn(usize) -> bool) {
-        self.request(self.wanted.lookup, |node, reply| {
+        self.request(self.request.lookup, |node, reply| {
             chosen(node) && !matches!(reply, Some(Ok(Answer::Granted { .. })))
         });
     }
@@ -74,14 +74,14 @@ impl Round {
 
     fn send(&self, action: Action, chosen: impl Fn(usize, &Reply) -> bool) {
         let quorum = &self.grant.quorum;
-        let request = NodeCommand::new(&self.grant.owner, action, quorum.deadline());
-        self.replies.send(&quorum.nodes, &request, chosen);
+        let command = NodeCommand::new(&self.grant.owner, action, quorum.deadline());
+        self.replies.send(&quorum.nodes, &command, chosen);
     }
 
     /// Waits until the votes have a result.
     pub(super) async fn decide(&self) -> Decision {
         let decision = self.count().await;
-        match self.wanted.lookup {
+        match self.request.lookup {
             Some(Lookup::Result(_)) if !matches!(decision, Decision::Granted | Decision::Done) => {
                 Box::pin(self.ask_to_settle(decision)).await
             }
@@ -92,7 +92,7 @@ impl Round {
     pub(super) async fn count(&self) -> Decision {
         self.replies.enough().await;
         self.spare_refusing_nodes();
-        self.read(|replies| verdict(self.wanted.lookup, replies))
+        self.read(|replies| verdict(self.request.lookup, replies))
     }
 
     /// A node that has refused the lock needs no release.
@@ -156,7 +156,7 @@ impl Round {
             Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
             Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
             // The attempt continues when there is room for the result.
-            _ if self.wanted.large_result().is_some() => {}
+            _ if self.request.large_result().is_some() => {}
             Decision::Split => telemetry::count_attempt(QuorumOutcome::Split),
             Decision::NoQuorum => telemetry::count_attempt(QuorumOutcome::Failed),
         }
@@ -169,7 +169,7 @@ impl Round {
         if decision != Decision::Granted {
             let not_acquired = self.not_acquired(decision);
             if decision == Decision::Done
-                || decision == Decision::Busy && self.wanted.remaining.is_some()
+                || decision == Decision::Busy && self.request.remaining.is_some()
             {
                 self.release_after_answers();
             }
@@ -179,7 +179,7 @@ impl Round {
             // Further requests for an expired lock would fail, and the error would blame the nodes.
             self.grant.check_time()?;
         }
-        if let Some(Lookup::Result(recall)) = self.wanted.lookup {
+        if let Some(Lookup::Result(recall)) = self.request.lookup {
             Box::pin(self.prepare(recall)).await?;
         } else if self.grant.fence.is_some() {
             let stored = self.read(stored_tokens);
@@ -220,10 +220,10 @@ impl Round {
     }
 
     pub(super) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
-        let lookup = self.wanted.lookup;
+        let lookup = self.request.lookup;
         self.replies.read(|replies| {
             let Some(record) = done(lookup, replies) else {
-                return refusal::error(&self.grant.quorum, &self.wanted, decision, replies).into();
+                return refusal::error(&self.grant.quorum, &self.request, decision, replies).into();
             };
             if lacks_record(lookup, replies) {
                 // The nodes get the record with the release.

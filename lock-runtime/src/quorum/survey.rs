@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use super::replies::Reply;
 use super::rules::votes::{Decision, majority};
 use super::verdict::refusal;
-use super::{LockAttempt, Quorum, Strategy};
+use super::{AcquireRequest, Quorum, Strategy};
 use crate::error::LockError;
 use crate::node::{Answer, LockOwner, Survey, Watch};
 
@@ -34,15 +34,15 @@ impl Quorum {
     /// With `FirstNodeFirst`, the key's first node stands in for the majority.
     pub(crate) async fn survey(
         &self,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         keys: &Arc<[Arc<str>]>,
         tracks: bool,
         strategy: Strategy,
     ) -> Result<Vacancies, LockError> {
         let bytes = keys.iter().map(|key| key.len() + COMMAND).sum();
-        let room = self.pacing.result(wanted.origin, bytes).await;
-        let _room = room.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
-        let _place = self.begin_attempt(wanted).await?;
+        let room = self.pacing.result(request.origin, bytes).await;
+        let _room = room.ok_or_else(|| LockError::shutting_down(&request.key))?;
+        let _permit = self.begin_attempt(request).await?;
         let deadline = self.deadline();
         let ask = |position: usize| async move {
             let node = &self.nodes[position];
@@ -73,7 +73,7 @@ impl Quorum {
             most_free = free_on(&surveys, keys.len()).max().unwrap_or(0);
         }
         if surveys.len() < needed {
-            return Err(refusal::error(self, wanted, Decision::NoQuorum, &replies));
+            return Err(refusal::error(self, request, Decision::NoQuorum, &replies));
         }
         let free = (0..).zip(free_on(&surveys, keys.len()));
         let free = free.filter_map(|(index, nodes)| (nodes >= needed).then_some(index));
@@ -81,7 +81,7 @@ impl Quorum {
             .iter()
             .flat_map(|survey| survey.taken.iter().flatten());
         let first_end = times.min().copied().filter(|end| *end < Duration::MAX);
-        let mut busy = refusal::error(self, wanted, Decision::Busy, &replies);
+        let mut busy = refusal::error(self, request, Decision::Busy, &replies);
         if let (LockError::Busy { retry_after, .. }, Some(end)) = (&mut busy, first_end) {
             *retry_after = end;
         }

@@ -7,7 +7,7 @@ use super::rules::votes::{Decision, majority};
 use super::stored::{record, records};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Answer, Counts, Kept, KeptResult, Lookup, Recall};
+use crate::node::{Answer, Counts, Kept, KeptResult, Lookup, ResultLookup};
 
 /// Why a caller has no lock.
 #[derive(Clone, Debug)]
@@ -64,14 +64,14 @@ pub(super) fn lacks_record(lookup: Option<Lookup>, replies: &[Reply]) -> bool {
 }
 
 /// The result that a majority has under one token.
-fn chosen(recall: Recall, replies: &[Reply]) -> Option<KeptResult> {
+fn chosen(recall: ResultLookup, replies: &[Reply]) -> Option<KeptResult> {
     let results = records(replies).filter_map(Kept::result);
     let is_chosen = |result: &&KeptResult| {
         let same = results.clone().filter(|other| other.token == result.token);
         same.count() >= majority(replies.len())
     };
     let chosen = KeptResult::latest(results.clone().filter(is_chosen))?;
-    (!chosen.was_cleared() && recall != Recall::Clear).then(|| KeptResult {
+    (!chosen.was_cleared() && recall != ResultLookup::Clear).then(|| KeptResult {
         is_chosen: true,
         ..chosen.clone()
     })

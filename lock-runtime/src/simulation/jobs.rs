@@ -13,7 +13,7 @@ use crate::node::Token;
 pub(super) const PERIOD: u64 = 600;
 
 /// A job with `every` may run early by a tenth of its period, and so may the run before.
-const SHORTEST_PERIOD: u64 = PERIOD * 8 / 10;
+const MIN_PERIOD: u64 = PERIOD * 8 / 10;
 
 /// The number of a run.
 pub(super) type RunId = usize;
@@ -112,7 +112,7 @@ impl Jobs {
         let was_cleared = cleared.any(|(key, fence)| *key == name && *fence > earlier.fence);
         // The first request of the later run may have been refused, so its time says nothing.
         let at = later.granted_at;
-        let is_over = earlier.tick.is_none() && at >= earlier.began_at + SHORTEST_PERIOD;
+        let is_over = earlier.tick.is_none() && at >= earlier.began_at + MIN_PERIOD;
         let still_informed = earlier.informed.iter().filter(|(node, since)| {
             let mut restarts = scenario.incarnations[*node].iter();
             *since <= at

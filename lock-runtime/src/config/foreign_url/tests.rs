@@ -1,12 +1,12 @@
 use crate::config::node_url::read;
 use crate::manager::LockManager;
-use crate::node::redis::Place;
+use crate::node::redis::Endpoint;
 
 /// Everything that a URL configures, including the passwords that `Debug` hides.
 fn meaning(url: &str) -> String {
     let node = read(url).unwrap_or_else(|reason| panic!("{url}: {reason}"));
     let mut logins = vec![&node.login];
-    if let Place::Sentinels(sentinels) = &node.place {
+    if let Endpoint::Sentinels(sentinels) = &node.endpoint {
         logins.push(&sentinels.login);
     }
     let logins: Vec<_> = logins

@@ -54,7 +54,7 @@ proptest! {
         let list = format!("[\n  {}\n]\n", vec![string; count].join(" , "));
         for nodes in [NodeSpec::list(&list), NodeSpec::from(&list).split()] {
             prop_assert_eq!(nodes.len(), count);
-            prop_assert!(nodes.iter().all(|node| matches!(&node.what, What::Url(read) if *read == url)));
+            prop_assert!(nodes.iter().all(|node| matches!(&node.kind, NodeKind::Url(read) if *read == url)));
         }
     }
 
@@ -62,7 +62,7 @@ proptest! {
     fn a_backslash_that_is_no_escape_of_a_url_is_kept(password in "a\\\\[a-z]") {
         let url = format!("redis://:{password}@host");
         let nodes = NodeSpec::list(&format!("[\"{url}\"]"));
-        let is_kept = matches!(&*nodes, [NodeSpec { what: What::Url(read), .. }] if *read == url);
+        let is_kept = matches!(&*nodes, [NodeSpec { kind: NodeKind::Url(read), .. }] if *read == url);
         prop_assert!(is_kept);
     }
 

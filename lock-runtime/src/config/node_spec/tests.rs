@@ -191,9 +191,9 @@ fn the_same_server_twice_is_refused() {
 fn a_list_has_urls_and_further_hosts_of_them() {
     let shown = |list: &str| -> Vec<_> {
         let nodes = NodeSpec::list(list);
-        let texts = nodes.into_iter().map(|node| match node.what {
-            What::Url(url) => url,
-            What::Memory(_) => MEMORY.to_owned(),
+        let texts = nodes.into_iter().map(|node| match node.kind {
+            NodeKind::Url(url) => url,
+            NodeKind::Memory(_) => MEMORY.to_owned(),
         });
         texts.collect()
     };

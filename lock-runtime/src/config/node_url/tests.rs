@@ -117,8 +117,8 @@ fn a_group_and_a_cluster_have_several_hosts() {
     assert_eq!(server.login.username(), Some("me"));
     assert_eq!(server.login.password(), Some("p,w"));
     assert_eq!(server.login.db(), 3);
-    let Place::Sentinels(sentinels) = server.place else {
-        panic!("{:?}", server.place)
+    let Endpoint::Sentinels(sentinels) = server.endpoint else {
+        panic!("{:?}", server.endpoint)
     };
     assert_eq!(sentinels.group, "my-group.1");
     let hosts: Vec<_> = sentinels.hosts.iter().map(Address::to_string).collect();
@@ -129,8 +129,8 @@ fn a_group_and_a_cluster_have_several_hosts() {
     let server = read("valkeys+cluster://:pw@a:1,b,[::1]/0?ca=/etc/ca%20x.pem").expect("a cluster");
     assert_eq!(&*server.name, "a:1");
     assert_eq!(server.login.password(), Some("pw"));
-    let Place::Cluster(hosts) = server.place else {
-        panic!("{:?}", server.place)
+    let Endpoint::Cluster(hosts) = server.endpoint else {
+        panic!("{:?}", server.endpoint)
     };
     let hosts: Vec<_> = hosts.iter().map(Address::to_string).collect();
     assert_eq!(hosts, ["a:1", "b:6379", "[::1]:6379"]);

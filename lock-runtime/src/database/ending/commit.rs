@@ -1,7 +1,7 @@
 //! Ends the transaction of a body: checks the claim, writes the receipt, and commits.
 
 use super::{early_end, standby};
-use crate::database::claimed_rows::{NotOurs, Rows};
+use crate::database::claimed_rows::{ClaimError, Rows};
 use crate::database::failure::{Cause, FIX_SETTINGS, Step, explain, refused};
 use crate::database::limits::{Limits, answered};
 use crate::database::{DatabaseError, Session, receipt};
@@ -88,17 +88,17 @@ fn with_pause(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
     error
 }
 
-fn not_ours(lease: &LeaseInner, cause: NotOurs) -> LockError {
+fn not_ours(lease: &LeaseInner, cause: ClaimError) -> LockError {
     match cause {
-        NotOurs::OtherTable => {
+        ClaimError::OtherTable => {
             let cause = "`lock_claims_v1` is now another table than at the claim";
             refused(
                 lease.options.first_key(),
                 format!("{cause}; {FIX_SETTINGS}"),
             )
         }
-        NotOurs::Ended => lease.lost(ENDED),
-        NotOurs::Claimed => {
+        ClaimError::Ended => lease.lost(ENDED),
+        ClaimError::Claimed => {
             lease.lose(Loss::Taken);
             lease.lost(CLAIMED)
         }

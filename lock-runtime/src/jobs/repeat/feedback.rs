@@ -24,7 +24,7 @@ tokio::task_local! {
 }
 
 /// For how many invalid keys one `repeat` returns the error before it skips them.
-const MOST_INVALID_KEYS: usize = 4096;
+const MAX_INVALID_KEYS: usize = 4096;
 
 /// How long a call waits for tasks that its closure has given up, because they may still reach a job.
 const LATE_TASKS: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ impl InvalidKeys {
     /// Returns whether the key is new.
     fn add(&self, key: &LockKey) -> bool {
         let mut keys = self.0.locked();
-        keys.len() < MOST_INVALID_KEYS && keys.insert(key.digest())
+        keys.len() < MAX_INVALID_KEYS && keys.insert(key.digest())
     }
 }
 

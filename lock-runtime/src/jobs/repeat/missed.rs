@@ -14,7 +14,7 @@ use crate::quorum::{NotAcquired, Schedule};
 use crate::util::fmt::Utc;
 
 /// After a long outage, only so many due times get a line.
-const MOST_LINES: usize = 32;
+const MAX_LINES: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Missed {
@@ -83,7 +83,7 @@ impl Missed {
         let (name, timetable) = (report.options.name, report.options.timetable());
         let times = std::iter::successors(from, |time| timetable?.calendar.next(*time));
         let mut missed = times.skip(1).take_while(|due| *due <= until).map(Utc);
-        for due in missed.by_ref().take(MOST_LINES) {
+        for due in missed.by_ref().take(MAX_LINES) {
             tracing::warn!(name, %due, "job missed a due time");
         }
         if let Some(from) = missed.next() {
@@ -107,16 +107,16 @@ fn correct_next_due(report: &JobReport, last: Option<&LastRun>) {
 
 /// Reads the last run and the holder. It stops waiting for its turn at the next due time, and when a shutdown begins.
 async fn inspect(report: &JobReport, next_due: SystemTime) -> Option<Inspection> {
-    let (manager, mut place) = (&report.manager, None);
+    let (manager, mut permit) = (&report.manager, None);
     let wait = async {
         let free = pin!(manager.reads_of_jobs.acquire());
         let due = pin!(manager.quorum.wall_clock.sleep_until(next_due));
         if let Either::Left((free, _)) = select(free, due).await {
-            place = free.ok();
+            permit = free.ok();
         }
     };
     manager.acquirer.pause(wait).await.ok()?;
-    let _place = place?;
+    let _permit = permit?;
     let key = report.options.first_key();
     admin::inspect(&manager.quorum, key).await.ok()
 }
@@ -136,8 +136,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_job_that_waits_to_read_its_last_run_is_on_time_and_ends_at_a_shutdown() {
         let locks = LockManager::in_memory_at(UNIX_EPOCH + 24 * 20_000 * HOUR);
-        let places = &locks.inner.reads_of_jobs;
-        places.forget_permits(usize::MAX);
+        let permits = &locks.inner.reads_of_jobs;
+        permits.forget_permits(usize::MAX);
         let (began, (ran, mut runs)) = (Instant::now(), mpsc::unbounded_channel());
         let start = |key, cron| {
             let (job, ran) = (locks.lock(key).ttl(HOUR / 100).cron(cron), ran.clone());

@@ -35,7 +35,7 @@ use plan::Plan;
 const DEFAULT_ATTEMPTS: u32 = 3;
 
 /// After so many failed calls in a row that did not reach a job, the closure does not have that job any more.
-const MOST_UNREACHED: u32 = 1000;
+const MAX_UNREACHED: u32 = 1000;
 
 impl LockManager {
     /// Runs a `cron` or `every` job on its schedule. Spawn the returned future on every replica.
@@ -334,7 +334,7 @@ impl Repeating {
             } else {
                 plan.unreached + 1
             };
-            plan.unreached == 0 || is_cut_short && plan.unreached < MOST_UNREACHED
+            plan.unreached == 0 || is_cut_short && plan.unreached < MAX_UNREACHED
         });
         let lacks_job = reports.is_empty() || self.plans.values().any(|plan| plan.unreached > 0);
         let (wakes, mut has_failed_run) = (FuturesUnordered::new(), false);

@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use super::watch::Watches;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
-    LockOwner, Lookup, MOST_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Position,
-    Recall, ReplyTo, Scan, Survey, Token, VotingState, WaiterId, Watched,
+    LockOwner, Lookup, MAX_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Position,
+    ReplyTo, ResultLookup, Scan, Survey, Token, VotingState, WaiterId, Watched,
 };
 use super::{Diagnosis, ServerFound};
 use crate::token::FORCED;
@@ -117,7 +117,7 @@ impl MemoryNode {
             .duration_since(UNIX_EPOCH)
             .ok()?;
         let ahead = Duration::from_millis(job.tick).saturating_sub(now);
-        (job.is_time && ahead > MOST_AHEAD).then_some(ahead)
+        (job.is_time && ahead > MAX_AHEAD).then_some(ahead)
     }
 
     /// The answer that ends an acquire, or what an earlier function has left, and its fencing token.
@@ -130,7 +130,9 @@ impl MemoryNode {
         Ok(ControlFlow::Continue(match &lookup {
             None => (None, 0),
             Some(Lookup::Result(recall)) => match state.result(key) {
-                Some(result) if matches!(recall, Recall::First { .. }) && !result.was_cleared() => {
+                Some(result)
+                    if matches!(recall, ResultLookup::First { .. }) && !result.was_cleared() =>
+                {
                     return Ok(ControlFlow::Break(Answer::Done(Kept::Result(result))));
                 }
                 Some(result) => (Some(Kept::Result(result.clone())), result.token),

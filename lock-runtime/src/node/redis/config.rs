@@ -6,7 +6,7 @@ use std::time::Duration;
 use redis::RedisConnectionInfo;
 use tokio::sync::Notify;
 
-use super::connection::{Address, Drivers, Patience};
+use super::connection::{Address, Drivers, Timeouts};
 use super::credentials::Feed;
 use super::keys;
 use super::server_ids::NodeServers;
@@ -17,7 +17,7 @@ use crate::telemetry::NodeMeter;
 pub(crate) struct ServerConfig {
     /// The name for operators. It never contains a password.
     pub(crate) name: Arc<str>,
-    pub(crate) place: Place,
+    pub(crate) endpoint: Endpoint,
     pub(crate) login: RedisConnectionInfo,
     /// They replace the user and the password of `login`.
     pub(crate) credentials: Feed,
@@ -39,7 +39,7 @@ pub(crate) struct ServerConfig {
 
 /// How the server of a node is found.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum Endpoint {
     Server(Address),
     Sentinels(Sentinels),
     /// Some servers of a Cluster. They know the others.
@@ -67,8 +67,8 @@ impl ServerConfig {
         keys::fence(&self.votes_key())
     }
 
-    pub(super) fn patience(&self) -> Patience {
-        Patience {
+    pub(super) fn timeouts(&self) -> Timeouts {
+        Timeouts {
             request: self.node_timeout,
             silent: self.node_timeout.saturating_mul(2),
             // Later than the handshake fails, which has its own error.

@@ -114,7 +114,7 @@ async fn greet(
     let pushed = Arc::clone(watches);
     let socket = transport.duplicate();
     let (connection, mut driver) =
-        Connection::new(transport, config.patience(), move |kind, data| {
+        Connection::new(transport, config.timeouts(), move |kind, data| {
             pushed.read(&kind, &data);
         });
     connection.share_socket(socket);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(crate) const SLOTS: u16 = 16_384;
 
 /// The most permits of a lock.
-pub(crate) const MOST_PERMITS: u16 = 1024;
+pub(crate) const MAX_PERMITS: u16 = 1024;
 
 /// After the prefix: a server stores here that its vote counts.
 pub(crate) const VOTES: &str = "lock-runtime:votes";
@@ -149,7 +149,7 @@ pub(crate) fn permit_of(key: &str) -> Option<(&str, u16)> {
         .parse()
         .ok()
         .filter(|_| !digits.starts_with(['0', '+']))?;
-    (index < MOST_PERMITS && tag(stem).is_some()).then_some((stem, index))
+    (index < MAX_PERMITS && tag(stem).is_some()).then_some((stem, index))
 }
 
 /// The name under which a key is watched. All permits of a lock but the first have the same one.

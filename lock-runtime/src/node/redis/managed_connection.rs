@@ -11,7 +11,7 @@ use futures_util::future::select_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::config::{Place, ServerConfig};
+use super::config::{Endpoint, ServerConfig};
 use super::connection::Address;
 use super::credentials::Feed;
 use super::handshake::{History, Opened, open};
@@ -75,9 +75,9 @@ impl ManagedConnection {
 
     /// The address, unless sentinels name it.
     pub(super) fn address(&self) -> Option<&Address> {
-        match &self.config.place {
-            Place::Server(address) => Some(address),
-            Place::Sentinels(_) | Place::Cluster(_) => None,
+        match &self.config.endpoint {
+            Endpoint::Server(address) => Some(address),
+            Endpoint::Sentinels(_) | Endpoint::Cluster(_) => None,
         }
     }
 
@@ -116,9 +116,9 @@ impl ManagedConnection {
 
 async fn keep_connected(config: Arc<ServerConfig>, state: watch::Sender<State>) {
     let watches: Arc<Watches> = Arc::default();
-    let mut group = match &config.place {
-        Place::Sentinels(sentinels) => Some(Group::new(&config, sentinels)),
-        Place::Server(_) | Place::Cluster(_) => None,
+    let mut group = match &config.endpoint {
+        Endpoint::Sentinels(sentinels) => Some(Group::new(&config, sentinels)),
+        Endpoint::Server(_) | Endpoint::Cluster(_) => None,
     };
     let (min, max) = PAUSE;
     let mut backoff = Backoff::new(min, max);
@@ -186,15 +186,17 @@ async fn connect(
     history: &mut History,
     watches: &Arc<Watches>,
 ) -> Result<(Address, Opened), ConnectError> {
-    let address = match (&config.place, group) {
-        (Place::Server(address), _) => address.clone(),
+    let address = match (&config.endpoint, group) {
+        (Endpoint::Server(address), _) => address.clone(),
         (_, Some(group)) => group.primary().await?.primary,
-        (Place::Sentinels(_) | Place::Cluster(_), None) => return Err("it has no address".into()),
+        (Endpoint::Sentinels(_) | Endpoint::Cluster(_), None) => {
+            return Err("it has no address".into());
+        }
     };
     let login = credentials.login(&config.login).await?;
     let opened = open(config, &address, &login, history, watches).await;
-    let opened = opened.map_err(|error| match (&config.place, error.cause) {
-        (Place::Server(_), _) => error,
+    let opened = opened.map_err(|error| match (&config.endpoint, error.cause) {
+        (Endpoint::Server(_), _) => error,
         // The sentinels will soon name the new primary.
         (_, DownCause::IsReplica) => of_primary(&address, &error, DownCause::Other),
         (_, cause) => of_primary(&address, &error, cause),

@@ -57,7 +57,7 @@ use keys::SLOTS;
 use managed_connection::ManagedConnection;
 use server::{Server, record};
 
-pub(crate) use config::{Place, Sentinels, ServerConfig};
+pub(crate) use config::{Endpoint, Sentinels, ServerConfig};
 pub(crate) use connection::{Address, Drivers};
 pub(crate) use server_ids::{NodeServers, ServerIds};
 
@@ -69,9 +69,11 @@ pub(crate) struct RedisNode {
 impl RedisNode {
     /// Connects in the background until this is dropped.
     pub(crate) fn new(config: ServerConfig) -> Arc<Self> {
-        let servers = match &config.place {
-            Place::Cluster(seeds) => Servers::Cluster(Cluster::new(config.clone(), seeds.clone())),
-            Place::Server(_) | Place::Sentinels(_) => {
+        let servers = match &config.endpoint {
+            Endpoint::Cluster(seeds) => {
+                Servers::Cluster(Cluster::new(config.clone(), seeds.clone()))
+            }
+            Endpoint::Server(_) | Endpoint::Sentinels(_) => {
                 Servers::One(ManagedConnection::new(config.clone()))
             }
         };

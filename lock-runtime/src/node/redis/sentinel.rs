@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::config::{Sentinels, ServerConfig};
 use super::connection::{
-    Address, Connection, Evidence, NOT_REDIS, NameLookup, Patience, RunningDriver, Transport,
+    Address, Connection, Evidence, NOT_REDIS, NameLookup, RunningDriver, Timeouts, Transport,
     explain,
 };
 use crate::node::RefusalKind;
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// For each answer, including a new connection.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-const PATIENCE: Patience = Patience {
+const PATIENCE: Timeouts = Timeouts {
     request: TIMEOUT,
     silent: TIMEOUT,
     closed: Duration::from_secs(2),

@@ -5,13 +5,13 @@ pub(super) mod result;
 
 use std::time::Duration;
 
-use super::{Job, KeptRecord, KeptResult, Recall};
+use super::{Job, KeptRecord, KeptResult, ResultLookup};
 
 /// What makes a lock unnecessary, if a node has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lookup {
     Job(Job),
-    Result(Recall),
+    Result(ResultLookup),
 }
 
 /// What a successful function leaves next to its lock.

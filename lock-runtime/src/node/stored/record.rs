@@ -20,7 +20,7 @@ use crate::node::{LockOwner, NodeError};
 pub(crate) const EARLY_DIVISOR: u32 = 10;
 
 /// By how much a tick that is a time may be later than the clock of a node.
-pub(crate) const MOST_AHEAD: Duration = Duration::from_secs(10);
+pub(crate) const MAX_AHEAD: Duration = Duration::from_secs(10);
 
 /// Shows which of two records is later.
 ///

@@ -75,7 +75,7 @@ impl ResultLimit {
 
 /// What a node does about a result before it grants the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Recall {
+pub(crate) enum ResultLookup {
     /// It answers with the result instead, if it has one.
     First {
         /// It refuses a key without a result unless it has room for so many bytes. `None`: it does not look.

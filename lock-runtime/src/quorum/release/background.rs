@@ -21,41 +21,42 @@ use crate::util::mutex::Locked;
 
 const MAX_RELEASES: u16 = 4096;
 
-type Place = Mutex<Weak<Inbox<Started>>>;
+type Slot = Mutex<Weak<Inbox<Started>>>;
 
 /// The table exists from the first such release on.
 #[derive(Debug, Default)]
-pub(crate) struct Background(OnceLock<Box<[Place]>>);
+pub(crate) struct Background(OnceLock<Box<[Slot]>>);
 
 impl Background {
     /// Keeps the release if there is a place for it.
     pub(in crate::quorum) fn add(&self, release: &Release) {
         self.0
-            .get_or_init(|| (0..MAX_RELEASES).map(|_| Place::default()).collect());
-        let Some(place) = self.place(release.key()) else {
+            .get_or_init(|| (0..MAX_RELEASES).map(|_| Slot::default()).collect());
+        let Some(slot) = self.slot(release.key()) else {
             return;
         };
-        let mut place = place.locked();
+        let mut slot = slot.locked();
         // If it has failed already, its function reports that.
-        if !release.0.is_clear() && place.upgrade().is_none_or(|earlier| is_settled(&earlier)) {
+        if !release.0.is_clear() && slot.upgrade().is_none_or(|earlier| is_settled(&earlier)) {
             release
                 .0
                 .collector
                 .is_in_background
                 .store(true, Ordering::Release);
-            *place = Arc::downgrade(&release.0);
+            *slot = Arc::downgrade(&release.0);
         }
     }
 
     /// The release of this key that is still on its way.
-    pub(crate) fn on_its_way(&self, key: &LockKey) -> Option<OnItsWay> {
-        let inbox = self.place(key)?.locked().upgrade()?;
-        (inbox.collector.releasing.key == *key && !is_settled(&inbox)).then_some(OnItsWay(inbox))
+    pub(crate) fn pending(&self, key: &LockKey) -> Option<PendingRelease> {
+        let inbox = self.slot(key)?.locked().upgrade()?;
+        (inbox.collector.releasing.key == *key && !is_settled(&inbox))
+            .then_some(PendingRelease(inbox))
     }
 
-    fn place(&self, key: &LockKey) -> Option<&Place> {
-        let places = self.0.get()?;
-        places.get(usize::try_from(key.digest() % u64::from(MAX_RELEASES)).ok()?)
+    fn slot(&self, key: &LockKey) -> Option<&Slot> {
+        let slots = self.0.get()?;
+        slots.get(usize::try_from(key.digest() % u64::from(MAX_RELEASES)).ok()?)
     }
 }
 
@@ -65,9 +66,9 @@ fn is_settled(inbox: &Inbox<Started>) -> bool {
 
 /// A release that was not confirmed when a call began to ask.
 #[derive(Debug)]
-pub(crate) struct OnItsWay(Arc<Inbox<Started>>);
+pub(crate) struct PendingRelease(Arc<Inbox<Started>>);
 
-impl OnItsWay {
+impl PendingRelease {
     /// Waits for the answers, and sends the release again to the nodes that have failed. Each answers within its timeout.
     pub(crate) async fn complete(self) {
         // An inbox wakes only one caller.

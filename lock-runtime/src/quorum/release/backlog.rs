@@ -15,7 +15,7 @@ use tokio::task::coop::consume_budget;
 use super::Started;
 use crate::key::LockKey;
 use crate::node::{NodeCommand, NodeError, ReplyTo};
-use crate::quorum::capacity::MOST_LOCKS;
+use crate::quorum::capacity::MAX_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, wait_until};
 use crate::util::mutex::Locked;
@@ -68,7 +68,7 @@ impl Backlogs {
             return quorum.nodes[node].send(request, backlog.enter(node, release));
         }
         let mut waiting = backlog.waiting.locked();
-        if waiting.weight >= MOST_LOCKS {
+        if waiting.weight >= MAX_LOCKS {
             drop(waiting);
             let full = NodeError::not_asked("too many requests are waiting for answers");
             return backlog.enter(node, release).send(Err(full));

@@ -11,7 +11,7 @@ use crate::key::LockKey;
 use crate::util::mutex::Locked;
 
 /// Longer than most locks are held. The node that knows of the other processes may be gone.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_AGE: Duration = Duration::from_secs(300);
 
 /// How many locks are remembered.
 const MAX_LOCKS: u16 = 4096;
@@ -44,28 +44,28 @@ impl OtherProcesses {
     /// Records the answer of a node to a release. Waiting processes are known to one node, so only that node can report
     /// that there are none any more.
     pub(in crate::quorum) fn record(&self, key: &LockKey, node: usize, others_wait: bool) {
-        let Some((key, mut place)) = self.place(key) else {
+        let Some((key, mut slot)) = self.slot(key) else {
             return;
         };
         if others_wait {
             let at = Instant::now();
-            *place = Some(Reported { key, node, at });
+            *slot = Some(Reported { key, node, at });
         } else {
-            place.take_if(|known| (known.key, known.node) == (key, node));
+            slot.take_if(|known| (known.key, known.node) == (key, node));
         }
     }
 
     /// Whether other processes wait for this lock.
     pub(crate) fn wait_for(&self, key: &LockKey) -> bool {
-        self.place(key).is_some_and(|(key, place)| {
-            place.is_some_and(|known| known.key == key && known.at.elapsed() < LONGEST)
+        self.slot(key).is_some_and(|(key, slot)| {
+            slot.is_some_and(|known| known.key == key && known.at.elapsed() < MAX_AGE)
         })
     }
 
-    fn place(&self, key: &LockKey) -> Option<(u64, MutexGuard<'_, Option<Reported>>)> {
+    fn slot(&self, key: &LockKey) -> Option<(u64, MutexGuard<'_, Option<Reported>>)> {
         let key = key.digest();
-        let place = &self.0[usize::try_from(key % u64::from(MAX_LOCKS)).ok()?];
-        Some((key, place.locked()))
+        let slot = &self.0[usize::try_from(key % u64::from(MAX_LOCKS)).ok()?];
+        Some((key, slot.locked()))
     }
 }
 

@@ -15,14 +15,14 @@ use tokio::time::sleep;
 
 use super::Started;
 use crate::node::ReplyTo;
-use crate::quorum::capacity::MOST_LOCKS;
+use crate::quorum::capacity::MAX_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, window};
 use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
 
 /// How many records may be repeated at a time, if their locks are released.
-const MOST_RECORDS: usize = 1 << 10;
+const MAX_RECORDS: usize = 1 << 10;
 
 /// The pauses before releases are repeated.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
@@ -65,8 +65,8 @@ impl Retries {
     pub(in crate::quorum) fn new(nodes: usize) -> Self {
         Self {
             nodes: (0..nodes).map(|_| Mutex::default()).collect(),
-            locks: Semaphore::new(MOST_LOCKS),
-            records: Semaphore::new(MOST_RECORDS),
+            locks: Semaphore::new(MAX_LOCKS),
+            records: Semaphore::new(MAX_RECORDS),
             abandoned: Mutex::default(),
         }
     }
@@ -124,7 +124,7 @@ impl Retries {
 
     #[cfg(test)]
     pub(in crate::quorum) fn leave_room_for(&self, releases: usize) {
-        self.locks.forget_permits(MOST_LOCKS - releases);
+        self.locks.forget_permits(MAX_LOCKS - releases);
     }
 
     fn abandon(&self, now: Instant, expires: Instant) {

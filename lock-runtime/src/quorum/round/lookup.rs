@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::Round;
 use crate::node::{
-    Action, Answer, Kept, KeptRecord, KeptResult, Lookup, NodeCommand, Ownership, Recall, Record,
-    TOKEN_LIMIT,
+    Action, Answer, Kept, KeptRecord, KeptResult, Lookup, NodeCommand, Ownership, Record,
+    ResultLookup, TOKEN_LIMIT,
 };
 use crate::quorum::NotAcquired;
 use crate::quorum::fencing::ROUNDS;
@@ -21,7 +21,7 @@ impl Round {
     /// Clears records that were cleared while their node was away, and asks these nodes again. Returns whether there
     /// were any.
     pub(crate) async fn clear_outdated(&self) -> bool {
-        if !matches!(self.wanted.lookup, Some(Lookup::Job(_))) {
+        if !matches!(self.request.lookup, Some(Lookup::Job(_))) {
             return false;
         }
         let (last, outdated) = self.read(|replies| {
@@ -67,9 +67,10 @@ impl Round {
         if !self.read(may_settle) {
             return decision;
         }
-        self.request(Some(Lookup::Result(Recall::IgnoreResult)), |_, reply| {
-            matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full)))
-        });
+        self.request(
+            Some(Lookup::Result(ResultLookup::IgnoreResult)),
+            |_, reply| matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full))),
+        );
         self.count().await
     }
 
@@ -77,12 +78,12 @@ impl Round {
     ///
     /// A node has to do both in one step, because the result of an earlier holder could arrive in between. So a larger token
     /// is proposed with a new request for the lock.
-    pub(super) async fn prepare(&mut self, recall: Recall) -> Result<(), NotAcquired> {
+    pub(super) async fn prepare(&mut self, recall: ResultLookup) -> Result<(), NotAcquired> {
         let quorum = Arc::clone(&self.grant.quorum);
-        let again = if recall == Recall::Clear {
+        let again = if recall == ResultLookup::Clear {
             recall
         } else {
-            Recall::IgnoreResult
+            ResultLookup::IgnoreResult
         };
         let mut found: Option<KeptResult> = None;
         for _ in 0..ROUNDS {
@@ -134,15 +135,15 @@ fn may_settle(replies: &[Reply]) -> bool {
 
 /// The result with the largest token, of these answers and an earlier round. It may be a clearing.
 ///
-/// For [`Recall::Clear`], it has the longest life of all results, because the clearing has to outlive each of them.
+/// For [`ResultLookup::Clear`], it has the longest life of all results, because the clearing has to outlive each of them.
 fn last_result(
     earlier: Option<&KeptResult>,
     replies: &[Reply],
-    recall: Recall,
+    recall: ResultLookup,
 ) -> Option<KeptResult> {
     let results = records(replies).filter_map(Kept::result).chain(earlier);
     let mut last = KeptResult::latest(results.clone())?.clone();
-    if recall == Recall::Clear {
+    if recall == ResultLookup::Clear {
         last.left = results.map(|result| result.left).max()?;
     }
     Some(last)

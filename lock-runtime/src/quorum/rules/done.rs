@@ -10,7 +10,7 @@ use super::votes::majority;
 
 /// The answer of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum JobVote {
     /// It granted the lock.
     Granted {
         /// The fencing token of the last clearing that it knows, or 0.
@@ -31,17 +31,17 @@ pub(crate) enum Known {
 }
 
 /// The fencing token of the last clearing.
-pub(crate) fn last_cleared(nodes: impl Iterator<Item = Known>) -> u64 {
+pub(crate) fn last_cleared(nodes: impl Iterator<Item = JobVote>) -> u64 {
     let cleared = nodes.filter_map(|node| match node {
-        Known::Granted { cleared } | Known::Done { cleared, .. } => Some(cleared),
-        Known::Held | Known::Failed | Known::Pending => None,
+        JobVote::Granted { cleared } | JobVote::Done { cleared, .. } => Some(cleared),
+        JobVote::Held | JobVote::Failed | JobVote::Pending => None,
     });
     cleared.max().unwrap_or(0)
 }
 
 /// Whether this node has the record of a run from before the last clearing.
-pub(crate) fn is_outdated(node: Known, last_cleared: u64) -> bool {
-    matches!(node, Known::Done { token, .. } if token < last_cleared)
+pub(crate) fn is_outdated(node: JobVote, last_cleared: u64) -> bool {
+    matches!(node, JobVote::Done { token, .. } if token < last_cleared)
 }
 
 /// Whether the job is done.
@@ -49,14 +49,17 @@ pub(crate) fn is_outdated(node: Known, last_cleared: u64) -> bool {
 /// `one_is_enough`: for `tick`, a single record proves that the job is done. With `every`, a record stops counting
 /// after some time. If the clock of one node stands still, its record would stop all runs. So there the job is only done
 /// if no majority can grant the lock, even after other callers have left.
-pub(crate) fn is_done(nodes: &(impl Iterator<Item = Known> + Clone), one_is_enough: bool) -> bool {
-    let count = |matches: fn(Known) -> bool| nodes.clone().filter(|node| matches(*node)).count();
+pub(crate) fn is_done(
+    nodes: &(impl Iterator<Item = JobVote> + Clone),
+    one_is_enough: bool,
+) -> bool {
+    let count = |matches: fn(JobVote) -> bool| nodes.clone().filter(|node| matches(*node)).count();
     let all = nodes.clone().count();
-    let done = count(|node| matches!(node, Known::Done { .. }));
-    let granted = count(|node| matches!(node, Known::Granted { .. }));
-    let failed = count(|node| node == Known::Failed);
+    let done = count(|node| matches!(node, JobVote::Done { .. }));
+    let granted = count(|node| matches!(node, JobVote::Granted { .. }));
+    let failed = count(|node| node == JobVote::Failed);
     let last = last_cleared(nodes.clone());
-    let is_current = |node| matches!(node, Known::Done { .. }) && !is_outdated(node, last);
+    let is_current = |node| matches!(node, JobVote::Done { .. }) && !is_outdated(node, last);
     let may_run = all - done - failed >= majority(all);
     // With fewer answers, the last clearing may be unknown.
     let is_known = done + granted >= majority(all);
@@ -71,24 +74,24 @@ mod tests {
     /// done.
     fn decide(nodes: &str) -> (bool, bool) {
         let known = |node| match node {
-            '+' => Known::Granted { cleared: 0 },
-            '-' => Known::Done {
+            '+' => JobVote::Granted { cleared: 0 },
+            '-' => JobVote::Done {
                 cleared: 0,
                 token: 5,
             },
-            'c' => Known::Granted { cleared: 7 },
-            'd' => Known::Done {
+            'c' => JobVote::Granted { cleared: 7 },
+            'd' => JobVote::Done {
                 cleared: 7,
                 token: 8,
             },
             // It did not know of the clearing, because too few nodes were cleared.
-            'u' => Known::Done {
+            'u' => JobVote::Done {
                 cleared: 0,
                 token: 9,
             },
-            'h' => Known::Held,
-            'x' => Known::Failed,
-            _ => Known::Pending,
+            'h' => JobVote::Held,
+            'x' => JobVote::Failed,
+            _ => JobVote::Pending,
         };
         let nodes = nodes.chars().map(known);
         (is_done(&nodes, true), is_done(&nodes, false))

@@ -23,7 +23,7 @@ use crate::node::{
     Answer, Counts, EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order, Record, latest,
 };
 use crate::quorum::replies::Reply;
-use crate::quorum::rules::done::{Known, is_done};
+use crate::quorum::rules::done::{JobVote, is_done};
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
 use crate::util::wall_clock::span;
@@ -109,7 +109,7 @@ impl From<SystemTime> for Tick {
 const TICK_LIFE: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// The shortest time for which the nodes keep the record of a period. Operators can look at it for so long.
-const SHORTEST_LIFE: Duration = Duration::from_secs(24 * 3600);
+const MIN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 impl Schedule {
     /// What the nodes have to look for.
@@ -165,7 +165,7 @@ impl Schedule {
     /// How long the nodes keep the record after the run.
     fn life(self) -> Duration {
         match self {
-            Self::Every(every) => every.saturating_mul(2).max(SHORTEST_LIFE),
+            Self::Every(every) => every.saturating_mul(2).max(MIN_LIFE),
             Self::Tick(tick) => tick.life,
             Self::Cron(window) => {
                 let two_periods = span(window.due, window.after_next);
@@ -234,21 +234,21 @@ pub(in crate::quorum) fn found(replies: &[Reply]) -> Found {
 }
 
 /// What the nodes know of the job.
-pub(in crate::quorum) fn known(replies: &[Reply]) -> impl Iterator<Item = Known> + Clone {
+pub(in crate::quorum) fn known(replies: &[Reply]) -> impl Iterator<Item = JobVote> + Clone {
     replies.iter().map(|reply| match reply {
-        None => Known::Pending,
-        Some(Ok(Answer::Granted { record, .. })) => Known::Granted {
+        None => JobVote::Pending,
+        Some(Ok(Answer::Granted { record, .. })) => JobVote::Granted {
             cleared: record
                 .as_ref()
                 .and_then(Kept::run)
                 .map_or(0, |kept| kept.record.order.cleared),
         },
-        Some(Ok(Answer::Done(Kept::Run(kept)))) => Known::Done {
+        Some(Ok(Answer::Done(Kept::Run(kept)))) => JobVote::Done {
             cleared: kept.record.order.cleared,
             token: kept.record.order.token,
         },
-        Some(Ok(Answer::Held(_))) => Known::Held,
-        Some(_) => Known::Failed,
+        Some(Ok(Answer::Held(_))) => JobVote::Held,
+        Some(_) => JobVote::Failed,
     })
 }
 

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::{Holder, NodeError, RERUNS, RERUNS_LOCK};
-use crate::quorum::{Grant, LockAttempt, NotAcquired, Quorum, Strategy};
+use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy};
 use crate::util::hex::{from_hex, to_hex};
 use crate::util::time::between;
 
@@ -89,10 +89,10 @@ impl Quorum {
         key: &LockKey,
         max_ttl: Duration,
     ) -> Result<Grant, LockError> {
-        let wanted = LockAttempt::new(&RERUNS_LOCK.into(), TTL.min(max_ttl));
+        let request = AcquireRequest::new(&RERUNS_LOCK.into(), TTL.min(max_ttl));
         let mut attempts = 1..ATTEMPTS;
         loop {
-            match self.acquire(&wanted, Strategy::AllAtOnce).await {
+            match self.acquire(&request, Strategy::AllAtOnce).await {
                 Err(NotAcquired::Refused(error))
                     if error.is_busy() && attempts.next().is_some() => {}
                 Err(NotAcquired::Refused(LockError::NoQuorum { votes, .. })) => {

@@ -21,9 +21,9 @@ use tokio::time::{sleep, timeout};
 use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Content, Kept, KeptResult, Kind, Lookup, Recall, ResultLimit};
+use crate::node::{Content, Kept, KeptResult, Kind, Lookup, ResultLimit, ResultLookup};
 use crate::quorum::{
-    Grant, LockAttempt, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed,
+    AcquireRequest, Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed,
 };
 use crate::util::time::Backoff;
 
@@ -38,24 +38,26 @@ impl Quorum {
     /// until the connections have room, and asks again.
     pub(in crate::quorum) async fn recall(
         self: &Arc<Self>,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        let mut wanted = wanted.clone();
+        let mut request = request.clone();
         let mut large = 0;
         loop {
-            wanted.result_limit = Some(ResultLimit::new(ResultLimit::SMALL.max(large)));
-            let bytes = self.pacing.result(wanted.origin, large).await;
-            let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&wanted.key))?;
-            let _place = self.begin_attempt(&wanted).await?;
-            let outcome = match wanted.lookup {
-                Some(Lookup::Result(Recall::First { .. })) => self.first(&wanted, strategy).await,
-                _ => self.ask(&wanted, strategy).await,
+            request.result_limit = Some(ResultLimit::new(ResultLimit::SMALL.max(large)));
+            let bytes = self.pacing.result(request.origin, large).await;
+            let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&request.key))?;
+            let _permit = self.begin_attempt(&request).await?;
+            let outcome = match request.lookup {
+                Some(Lookup::Result(ResultLookup::First { .. })) => {
+                    self.first(&request, strategy).await
+                }
+                _ => self.dispatch(&request, strategy).await,
             };
-            match (outcome, wanted.large_result()) {
+            match (outcome, request.large_result()) {
                 (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
                 // The lock is released, and the next attempt has the token that settles the result.
-                (Ok(grant), _) if wanted.tokens == 0 && grant.has_result() => wanted.tokens = 1,
+                (Ok(grant), _) if request.tokens == 0 && grant.has_result() => request.tokens = 1,
                 (outcome, _) => return outcome,
             }
         }
@@ -64,19 +66,19 @@ impl Quorum {
     /// Returns the stored result, or the lock if there is none.
     async fn first(
         self: &Arc<Self>,
-        wanted: &LockAttempt,
+        request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        let stores = wanted.lookup == Some(Lookup::Result(Recall::First { room: Some(0) }));
+        let stores = request.lookup == Some(Lookup::Result(ResultLookup::First { room: Some(0) }));
         let (reservation, room) = stores
             .then(|| self.reserved_memory.reserve(self.runtime.now()))
             .unzip();
-        let mut wanted = wanted.clone();
+        let mut request = request.clone();
         if let Some(room) = room {
-            wanted.lookup = Some(Lookup::Result(Recall::First { room }));
+            request.lookup = Some(Lookup::Result(ResultLookup::First { room }));
         }
-        let grant = self.ask(&wanted, strategy).await?;
-        if wanted.tokens == 0 {
+        let grant = self.dispatch(&request, strategy).await?;
+        if request.tokens == 0 {
             return Ok(grant);
         }
         let mut grant = grant.settle().await?;
@@ -139,12 +141,12 @@ impl Grant {
         self.keeps_lock = is_held;
         Storing {
             quorum,
-            wanted: LockAttempt {
+            request: AcquireRequest {
                 tokens: 1,
-                lookup: Some(Lookup::Result(Recall::IgnoreResult)),
+                lookup: Some(Lookup::Result(ResultLookup::IgnoreResult)),
                 origin: Origin::Running,
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
-                ..LockAttempt::new(&self.key, self.ttl)
+                ..AcquireRequest::new(&self.key, self.ttl)
             },
             _reservation: mem::replace(&mut self.found, Found::Nothing),
             first: self.write(content, life),
@@ -179,7 +181,7 @@ impl SentResult {
 /// The result of a function of this process, until a result is chosen. A shutdown waits for it as for a held lock.
 pub(crate) struct Storing {
     quorum: Arc<Quorum>,
-    wanted: LockAttempt,
+    request: AcquireRequest,
     first: SentResult,
     _reservation: Found,
 }
@@ -192,7 +194,7 @@ impl Storing {
     /// Our own result, if none was chosen within one TTL.
     pub(crate) async fn chosen(&self) -> Result<KeptResult, KeptResult> {
         let mut may_have_locks = true;
-        let chosen = timeout(self.wanted.ttl, async {
+        let chosen = timeout(self.request.ttl, async {
             if let Ok(chosen) = self.first.confirmed().await {
                 // That release frees them, when it repeats the chosen result.
                 may_have_locks = false;
@@ -209,8 +211,8 @@ impl Storing {
 
     /// The last release has a result too, so that it cannot free a lock before an earlier release has stored one.
     fn free_kept_locks(&self, chosen: Option<&KeptResult>) {
-        if self.wanted.held_as.is_some()
-            && let Ok(mut grant) = Grant::new(&self.quorum, &self.wanted)
+        if self.request.held_as.is_some()
+            && let Ok(mut grant) = Grant::new(&self.quorum, &self.request)
         {
             grant.owner.sent_to.fill();
             grant.was_granted = true;
@@ -224,7 +226,7 @@ impl Storing {
 
     async fn propose_again(&self) -> Option<KeptResult> {
         let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
-        while self.quorum.lifecycle.admits(self.wanted.origin) {
+        while self.quorum.lifecycle.admits(self.request.origin) {
             if let Ok(chosen) | Err(NotAcquired::Done(Kept::Result(chosen))) = self.propose().await
             {
                 return Some(chosen);
@@ -238,7 +240,7 @@ impl Storing {
         let KeptResult { content, left, .. } = &self.first.result;
         let grant = self
             .quorum
-            .acquire(&self.wanted, Strategy::AllAtOnce)
+            .acquire(&self.request, Strategy::AllAtOnce)
             .await?;
         let written = grant.settle().await?.write(Arc::clone(content), *left);
         Ok(written.confirmed().await?)
@@ -259,7 +261,7 @@ impl Quorum {
         max_ttl: Duration,
     ) -> Result<(), LockError> {
         let grant = self
-            .acquire_to_clear(key, max_ttl, Lookup::Result(Recall::Clear))
+            .acquire_to_clear(key, max_ttl, Lookup::Result(ResultLookup::Clear))
             .await?;
         // Without a result here, a node that is away may still have one that was never confirmed.
         let life = match &grant.found {

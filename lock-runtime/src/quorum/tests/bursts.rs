@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::manager::ManagerInner;
-use crate::quorum::capacity::MOST_LOCKS;
+use crate::quorum::capacity::MAX_LOCKS;
 use crate::{Lease, LockError, LockManager};
 
 const NODE_TIMEOUT: Duration = Duration::from_millis(40);
@@ -186,7 +186,7 @@ async fn no_new_lock_is_taken_while_renewals_are_late() {
 #[tokio::test(start_paused = true)]
 async fn a_call_beyond_the_limit_is_refused_at_once() {
     let ([_], locks) = manager();
-    let keys = vec![LockKey::from("waiting"); MOST_LOCKS - 2];
+    let keys = vec![LockKey::from("waiting"); MAX_LOCKS - 2];
     let _waiting = locks.inner.quorum.admit(&keys).expect("there is room");
     let mut leases = hold(&locks, 2, SECOND).await;
     let request = || locks.lock("new").ttl(TTL).wait_forever().acquire();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::round::Round;
 use super::rules::votes::Decision;
-use super::{Fences, LockAttempt, Quorum, Strategy};
+use super::{AcquireRequest, Fences, Quorum, Strategy};
 use crate::key::LockKey;
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeCommand,
@@ -127,16 +127,16 @@ fn rival() -> Answer {
     Answer::Held(LockOwner((*b"a rival").into()))
 }
 
-fn wanted(key: &LockKey) -> LockAttempt {
-    LockAttempt::new(key, TTL)
+fn request(key: &LockKey) -> AcquireRequest {
+    AcquireRequest::new(key, TTL)
 }
 
 /// A slow node has the lock too. Its release is sent at once, after the request.
 #[tokio::test]
 async fn a_slow_node_is_released_too() {
     let (nodes, quorum) = three();
-    let wanted = wanted(&"k".into());
-    let mut acquiring = std::pin::pin!(quorum.acquire(&wanted, Strategy::AllAtOnce));
+    let request = request(&"k".into());
+    let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
     assert!(futures_util::poll!(&mut acquiring).is_pending());
     for node in &nodes[..2] {
         node.answer(Answer::granted(0));
@@ -153,8 +153,8 @@ async fn a_slow_node_is_released_too() {
 async fn an_attempt_that_is_dropped_releases_all_nodes() {
     let (nodes, quorum) = three();
     {
-        let wanted = wanted(&"k".into());
-        let mut acquiring = std::pin::pin!(quorum.acquire(&wanted, Strategy::AllAtOnce));
+        let request = request(&"k".into());
+        let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
         assert!(futures_util::poll!(&mut acquiring).is_pending());
         nodes[0].answer(Answer::granted(0));
         nodes[1].answer(rival());
@@ -168,7 +168,7 @@ async fn an_attempt_that_is_dropped_releases_all_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_node_gets_no_second_request_before_it_has_answered() {
     let (nodes, quorum) = three();
-    let round = Round::new(&quorum, &wanted(&"k".into())).expect("a token");
+    let round = Round::new(&quorum, &request(&"k".into())).expect("a token");
     round.ask(|_| true);
     {
         let mut deciding = std::pin::pin!(round.decide());

@@ -4,10 +4,10 @@ use crate::error::{LockError, Vote};
 use crate::node::{Answer, Lookup};
 use crate::quorum::replies::{Reply, count};
 use crate::quorum::rules::votes::{Decision, majority};
-use crate::quorum::{LockAttempt, Quorum};
+use crate::quorum::{AcquireRequest, Quorum};
 
-fn unreadable(wanted: &LockAttempt) -> &'static str {
-    match wanted.lookup {
+fn unreadable(request: &AcquireRequest) -> &'static str {
+    match request.lookup {
         Some(Lookup::Result(_)) => {
             "its result is from another program or a later version; upgrade this service, or clear the result with `lockctl clear-result`"
         }
@@ -24,7 +24,7 @@ pub(in crate::quorum) fn is_objection(answer: &Answer) -> bool {
 
 pub(in crate::quorum) fn error(
     quorum: &Quorum,
-    wanted: &LockAttempt,
+    request: &AcquireRequest,
     decision: Decision,
     replies: &[Reply],
 ) -> LockError {
@@ -35,16 +35,16 @@ pub(in crate::quorum) fn error(
             format!("its clock is {time:.0?} behind the tick").into(),
         )),
         Ok(Answer::Full) => Some(Vote::Failed("it has no room for a new result".into())),
-        Ok(Answer::Unreadable) => Some(Vote::Failed(unreadable(wanted).into())),
+        Ok(Answer::Unreadable) => Some(Vote::Failed(unreadable(request).into())),
         Ok(Answer::Free | Answer::Marked(_) | Answer::Released { .. } | Answer::NotOurs) => None,
         Err(error) => Some(Vote::from(error)),
     });
     if decision != Decision::NoQuorum {
-        return LockError::busy(&wanted.key, wanted.ttl, votes);
+        return LockError::busy(&request.key, request.ttl, votes);
     }
     let nodes = replies.len();
     let may_fail = nodes - majority(nodes);
-    if let Some(error) = objection(wanted, replies, may_fail) {
+    if let Some(error) = objection(request, replies, may_fail) {
         return error;
     }
     let reason = if nodes == 1 {
@@ -53,12 +53,12 @@ pub(in crate::quorum) fn error(
         let failed = count(replies, |answer| answer.as_ref().map_or(true, is_objection));
         format!("{failed} of {nodes} lock nodes are unavailable, at most {may_fail} may be")
     };
-    LockError::no_quorum(&wanted.key, reason, votes)
+    LockError::no_quorum(&request.key, reason, votes)
 }
 
 /// The error if so many nodes have the same objection that the other ones are no majority. With fewer, the fault may be
 /// in these nodes, and that is an outage.
-fn objection(wanted: &LockAttempt, replies: &[Reply], may_fail: usize) -> Option<LockError> {
+fn objection(request: &AcquireRequest, replies: &[Reply], may_fail: usize) -> Option<LockError> {
     let answers = replies.iter().flatten().flatten();
     let kind = std::mem::discriminant::<Answer>;
     let is_shared = |answer: &&Answer| {
@@ -69,7 +69,7 @@ fn objection(wanted: &LockAttempt, replies: &[Reply], may_fail: usize) -> Option
             > may_fail
     };
     answers.clone().filter(is_shared).find_map(|answer| {
-        let key = wanted.key.clone();
+        let key = request.key.clone();
         match answer {
             Answer::Ahead(ahead) => {
                 let fix = "correct the clock of this machine";
@@ -83,7 +83,7 @@ fn objection(wanted: &LockAttempt, replies: &[Reply], may_fail: usize) -> Option
             Answer::Full => Some(LockError::NodesFull { key }),
             Answer::Unreadable => Some(LockError::Unreadable {
                 key,
-                reason: unreadable(wanted).into(),
+                reason: unreadable(request).into(),
             }),
             _ => None,
         }

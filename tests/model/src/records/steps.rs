@@ -2,7 +2,7 @@
 
 use super::state::{Answer, CALLS, Call, Link, Lock, Message, NODES, Node, Phase, Record, State};
 use super::{Extra, Flaw, Protocol};
-use crate::done::{Known, is_done, is_outdated, last_cleared};
+use crate::done::{JobVote, is_done, is_outdated, last_cleared};
 use crate::votes::{Decision, majority};
 
 impl Node {
@@ -73,11 +73,11 @@ impl Node {
 }
 
 /// What a call does after these answers. `None`: it waits.
-fn decide(protocol: &Protocol, known: [Known; NODES]) -> Option<Decision> {
+fn decide(protocol: &Protocol, known: [JobVote; NODES]) -> Option<Decision> {
     let one_is_enough = !protocol.has_periods() || protocol.has(Flaw::OneRecordEndsPeriod);
     let granted = known
         .iter()
-        .filter(|node| matches!(node, Known::Granted { .. }));
+        .filter(|node| matches!(node, JobVote::Granted { .. }));
     if is_done(&known.into_iter(), one_is_enough) {
         Some(Decision::Done)
     } else {
@@ -85,22 +85,22 @@ fn decide(protocol: &Protocol, known: [Known; NODES]) -> Option<Decision> {
     }
 }
 
-fn known(protocol: &Protocol, message: Message) -> Known {
+fn known(protocol: &Protocol, message: Message) -> JobVote {
     let cleared = |record: Record| {
         let is_ignored = protocol.has(Flaw::ClearedRecordCounts);
         if is_ignored { 0 } else { record.cleared.into() }
     };
     match message {
-        Message::Received(Answer::Granted(record)) => Known::Granted {
+        Message::Received(Answer::Granted(record)) => JobVote::Granted {
             cleared: cleared(record),
         },
-        Message::Received(Answer::Done(record)) => Known::Done {
+        Message::Received(Answer::Done(record)) => JobVote::Done {
             cleared: cleared(record),
             token: record.token.into(),
         },
-        Message::Received(Answer::Held) => Known::Held,
-        Message::Received(Answer::Refused) => Known::Failed,
-        _ => Known::Pending,
+        Message::Received(Answer::Held) => JobVote::Held,
+        Message::Received(Answer::Refused) => JobVote::Failed,
+        _ => JobVote::Pending,
     }
 }
 
@@ -153,7 +153,7 @@ impl State {
         }
     }
 
-    fn known(&self, protocol: &Protocol, call: usize) -> [Known; NODES] {
+    fn known(&self, protocol: &Protocol, call: usize) -> [JobVote; NODES] {
         (self.nodes).map(|node| known(protocol, node.links[call].message))
     }
 
@@ -177,7 +177,7 @@ impl State {
     }
 
     /// The body of a call begins.
-    fn begin(&mut self, call: usize, known: [Known; NODES]) {
+    fn begin(&mut self, call: usize, known: [JobVote; NODES]) {
         let Call {
             is_clearing,
             record: Record { tick, .. },

@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::*;
 use crate::node::redis::keys;
-use crate::node::redis::{Address, Place, RedisNode, tests::node};
+use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::{Content, Counts, Fence, KeptRecord, KeptResult, Kind, Order, Record};
 
 const KEY: &str = "k";
@@ -94,9 +94,9 @@ fn result() -> impl Strategy<Value = KeptResult> {
 
 fn action() -> impl Strategy<Value = Action> {
     let recall = select(&[
-        Recall::First { room: Some(1) },
-        Recall::IgnoreResult,
-        Recall::Clear,
+        ResultLookup::First { room: Some(1) },
+        ResultLookup::IgnoreResult,
+        ResultLookup::Clear,
     ]);
     let until = Instant::now() + HOUR;
     let acquire = |ttl, fence, lookup| Action::Acquire { ttl, fence, lookup };
@@ -206,8 +206,8 @@ fn start() -> (RedisServer, Runtime, Arc<RedisNode>, TestRunner) {
         .enable_all()
         .build()
         .expect("a runtime");
-    let place = Place::Server(Address::Tcp("127.0.0.1".into(), server.port()));
-    let redis = runtime.block_on(async { node(place, RedisConnectionInfo::default()) });
+    let endpoint = Endpoint::Server(Address::Tcp("127.0.0.1".into(), server.port()));
+    let redis = runtime.block_on(async { node(endpoint, RedisConnectionInfo::default()) });
     let config = Config {
         cases: 150,
         max_shrink_iters: 300,

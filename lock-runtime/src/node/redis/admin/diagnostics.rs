@@ -10,7 +10,7 @@ use redis::{FromRedisValue, Value};
 
 use super::facts::{Facts, Missing, Security};
 use crate::node::redis::commands::NOTHING;
-use crate::node::redis::config::{Place, ServerConfig};
+use crate::node::redis::config::{Endpoint, ServerConfig};
 use crate::node::redis::connection::{Address, NOT_REDIS};
 use crate::node::redis::info::read_info;
 use crate::node::redis::keys;
@@ -111,10 +111,10 @@ fn security(config: &ServerConfig) -> Security {
             host == "localhost" || address.is_ok_and(|address| address.is_loopback())
         }
     };
-    let hosts = match &config.place {
-        Place::Server(address) => std::slice::from_ref(address),
-        Place::Sentinels(sentinels) => &sentinels.hosts,
-        Place::Cluster(hosts) => hosts,
+    let hosts = match &config.endpoint {
+        Endpoint::Server(address) => std::slice::from_ref(address),
+        Endpoint::Sentinels(sentinels) => &sentinels.hosts,
+        Endpoint::Cluster(hosts) => hosts,
     };
     if config.tls.is_some() {
         Security::Tls

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout, timeout_at};
 
-use super::config::{Place, ServerConfig};
+use super::config::{Endpoint, ServerConfig};
 use super::connection::Address;
 use super::keys;
 use super::keys::SLOTS;
@@ -45,13 +45,13 @@ pub(super) struct Cluster {
     config: ServerConfig,
     /// The servers in the URL.
     seeds: Vec<Address>,
-    known: watch::Sender<Known>,
+    known: watch::Sender<SlotMap>,
     /// Is notified if the slots may have changed.
     changed: Arc<Notify>,
 }
 
 #[derive(Default)]
-struct Known {
+struct SlotMap {
     servers: BTreeMap<Address, Arc<ManagedConnection>>,
     /// The owner of each slot. Empty if no server has answered yet.
     owners: Vec<Option<Arc<ManagedConnection>>>,
@@ -113,7 +113,8 @@ impl Cluster {
     ) -> bool {
         self.refresh();
         let mut known = self.known.subscribe();
-        let is_other = |known: &Known| known.owner(slot).is_some_and(|new| !Arc::ptr_eq(&new, old));
+        let is_other =
+            |known: &SlotMap| known.owner(slot).is_some_and(|new| !Arc::ptr_eq(&new, old));
         let changed = timeout_at(deadline.at(), known.wait_for(is_other)).await;
         matches!(changed, Ok(Ok(_)))
     }
@@ -153,7 +154,7 @@ impl Cluster {
 
     async fn wait_for_slots(&self, deadline: Deadline) -> Result<(), ConnectError> {
         let mut known = self.known.subscribe();
-        let is_answered = |known: &Known| !known.owners.is_empty() || known.error.is_some();
+        let is_answered = |known: &SlotMap| !known.owners.is_empty() || known.error.is_some();
         match timeout_at(deadline.at(), known.wait_for(is_answered)).await {
             Ok(Ok(known)) if !known.owners.is_empty() => Ok(()),
             Ok(Ok(known)) => Err(known.error.clone().unwrap_or_else(|| NOT_CONNECTED.into())),
@@ -174,7 +175,7 @@ impl Cluster {
         drop(known);
         let mut server = ManagedConnection::new(ServerConfig {
             name: format!("{address} of cluster {}", self.config.name).into(),
-            place: Place::Server(address.clone()),
+            endpoint: Endpoint::Server(address.clone()),
             cluster: Some(Arc::clone(&self.changed)),
             ..self.config.clone()
         });
@@ -232,7 +233,7 @@ impl Drop for Cluster {
     }
 }
 
-impl Known {
+impl SlotMap {
     fn owner(&self, slot: u16) -> Option<Arc<ManagedConnection>> {
         self.owners.get(usize::from(slot))?.clone()
     }

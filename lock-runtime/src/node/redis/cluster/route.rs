@@ -112,7 +112,7 @@ impl Route<'_> {
                 }
                 Ok(server)
             });
-            let patience = if self.waits_for_failover {
+            let timeouts = if self.waits_for_failover {
                 deadline
             } else {
                 Deadline::within(Duration::ZERO)
@@ -123,7 +123,7 @@ impl Route<'_> {
                     return Ok((server, is_asking));
                 }
                 (Err(_), Servers::Cluster(cluster))
-                    if !is_asking && cluster.is_replaced(self.slot, &managed, patience).await => {}
+                    if !is_asking && cluster.is_replaced(self.slot, &managed, timeouts).await => {}
                 (Err(NodeError::Failed(failure, reason)), Servers::Cluster(_)) => {
                     let address = managed.address().map(ToString::to_string);
                     let address = address.unwrap_or_default();

@@ -35,7 +35,7 @@ pub(super) struct Answer {
 
 /// The answers that did not end a round.
 #[derive(Default)]
-struct Doubts {
+struct InconclusiveReplies {
     newest: Option<Answer>,
     errors: BTreeMap<Option<Address>, ConnectError>,
 }
@@ -48,7 +48,7 @@ impl Cluster {
         let first = round % connected.len().max(1);
         connected.rotate_left(first);
         connected.truncate(ASKED);
-        let mut doubts = Doubts::default();
+        let mut doubts = InconclusiveReplies::default();
         if let Some(answer) = self.first_usable(&connected, &mut doubts).await {
             return Ok(answer);
         }
@@ -79,7 +79,7 @@ impl Cluster {
     async fn first_usable(
         &self,
         servers: &[Arc<ManagedConnection>],
-        doubts: &mut Doubts,
+        doubts: &mut InconclusiveReplies,
     ) -> Option<Answer> {
         let epoch = self.known.borrow().epoch;
         let mut limit = self.config.connect_timeout();

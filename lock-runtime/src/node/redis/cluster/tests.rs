@@ -42,11 +42,11 @@ impl Pair {
         let first = format!("*2\r\n{}:{port}\r\n", bulk(host));
         let slots = format!("*1\r\n*3\r\n:0\r\n:16383\r\n{first}");
         let names = addresses.each_ref().map(ToString::to_string);
-        let place = Place::Cluster(addresses.to_vec());
+        let endpoint = Endpoint::Cluster(addresses.to_vec());
         let pair = Self {
             servers,
             names,
-            node: node(place, login),
+            node: node(endpoint, login),
         };
         for of in 0..2 {
             let slots = slots.clone();
@@ -288,8 +288,8 @@ fn many(first: u16, count: u16) -> Answer {
 /// A Cluster can be replaced by another one.
 #[tokio::test]
 async fn servers_without_slots_are_forgotten_unless_a_redirect_names_them() {
-    let place = Place::Cluster(Vec::new());
-    let config = config(0, place, RedisConnectionInfo::default());
+    let endpoint = Endpoint::Cluster(Vec::new());
+    let config = config(0, endpoint, RedisConnectionInfo::default());
     let cluster = Cluster::new(config, Vec::new());
     let known = || cluster.known.borrow().servers.len();
     for first in [1_000, 2_000, 3_000] {

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::keys;
-use crate::node::{Action, Counts, Fence, Kept, Lookup, MOST_AHEAD, NodeCommand, Recall};
+use crate::node::{Action, Counts, Fence, Kept, Lookup, MAX_AHEAD, NodeCommand, ResultLookup};
 use encoder::Packed;
 pub(super) use survey::survey;
 pub(super) use watch::watch;
@@ -232,13 +232,13 @@ fn acquire_unless_done(
                 Counts::Never => command.arg("never"),
             };
             command.arg(whole_millis(job.life));
-            command.arg(job.is_time.then_some(whole_millis(MOST_AHEAD)))
+            command.arg(job.is_time.then_some(whole_millis(MAX_AHEAD)))
         }
         Lookup::Result(recall) => {
             let (name, room) = match recall {
-                Recall::First { room } => ("first", room),
-                Recall::IgnoreResult => ("over", None),
-                Recall::Clear => ("clear", None),
+                ResultLookup::First { room } => ("first", room),
+                ResultLookup::IgnoreResult => ("over", None),
+                ResultLookup::Clear => ("clear", None),
             };
             let limit = request.owner.result_limit.get();
             command

@@ -70,11 +70,11 @@ impl Limits {
 const TOO_MANY: &str = "too many requests are waiting for answers";
 
 /// The bytes of large results that a server may owe. Renewals wait behind them, even if their callers have given up.
-const MOST_OWED: usize = 1 << 20;
+const MAX_OWED: usize = 1 << 20;
 
 /// What happens if a server does not answer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     /// The time of each request for a lock.
     pub(super) request: Duration,
     /// After this time, [`Connection::is_silent`] returns true until the next answer.
@@ -119,7 +119,7 @@ struct Shared {
     is_closed: AtomicBool,
     /// How many callers the task has taken from the outbox, and has not answered.
     in_flight: AtomicUsize,
-    /// See [`MOST_OWED`].
+    /// See [`MAX_OWED`].
     owed: AtomicUsize,
 }
 
@@ -157,14 +157,14 @@ impl Connection {
     /// request.
     pub(super) fn new<S>(
         socket: S,
-        patience: Patience,
+        timeouts: Timeouts,
         on_push: impl FnMut(PushKind, Vec<Value>) + Send + 'static,
     ) -> (Self, Driver)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let shared = Arc::new(Shared::default());
-        let driver = task::run(socket, Arc::clone(&shared), patience, on_push);
+        let driver = task::run(socket, Arc::clone(&shared), timeouts, on_push);
         (Self(shared), driver)
     }
 
@@ -191,7 +191,7 @@ impl Connection {
         let owed = request.request.large_answer();
         let refused = match outbox.refuses(room, before) {
             Some(error) => Err(failure(&error)),
-            None if owed > 0 && self.0.owed.load(Ordering::Relaxed) >= MOST_OWED => {
+            None if owed > 0 && self.0.owed.load(Ordering::Relaxed) >= MAX_OWED => {
                 Err(NodeError::not_asked("it has not sent earlier results yet"))
             }
             None => request.request.may_leave(request.reply.node()),

@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::answers::Answers;
 use super::in_flight::InFlight;
-use super::{Driver, Patience, Shared, closed};
+use super::{Driver, Shared, Timeouts, closed};
 
 /// In bytes. After a burst, the buffer for commands shrinks to this size.
 const BUFFER: usize = 1 << 16;
@@ -26,14 +26,14 @@ const READS: usize = 4;
 /// So many answers in one read usually belong to several callers. Then the task writes their next requests together.
 pub(super) const CROWD: usize = 8;
 
-/// The error after [`Patience::closed`].
+/// The error after [`Timeouts::closed`].
 pub(super) const SILENT: &str = "no answer for too long";
 
 /// The socket stays open until the driver is dropped, so that its owner can decide how to close it.
 pub(super) fn run<S>(
     socket: S,
     shared: Arc<Shared>,
-    patience: Patience,
+    timeouts: Timeouts,
     on_push: impl FnMut(PushKind, Vec<Value>) + Send + 'static,
 ) -> Driver
 where
@@ -49,9 +49,9 @@ where
         reading: vec![0; 1 << 14].into(),
         answers: Answers::default(),
         last_answers: 0,
-        patience,
+        timeouts,
         silent_since: None,
-        alarm: Box::pin(sleep(patience.silent)),
+        alarm: Box::pin(sleep(timeouts.silent)),
         is_armed: false,
         on_push,
     };
@@ -69,7 +69,7 @@ struct Task<S, H> {
     /// How many answers the last read has delivered.
     last_answers: usize,
     in_flight: InFlight,
-    patience: Patience,
+    timeouts: Timeouts,
     /// `None`: no caller waits, or the server has just answered.
     silent_since: Option<Instant>,
     alarm: Pin<Box<Sleep>>,
@@ -139,19 +139,19 @@ where
             let now = Instant::now();
             let deadline = self.in_flight.end_late(now);
             let silent = now.saturating_duration_since(since);
-            if silent >= self.patience.closed {
+            if silent >= self.timeouts.closed {
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, SILENT).into());
             }
-            let is_silent = silent >= self.patience.silent;
+            let is_silent = silent >= self.timeouts.silent;
             self.shared.is_silent.store(is_silent, Ordering::Relaxed);
             let next = if is_silent {
-                self.patience.closed
+                self.timeouts.closed
             } else {
-                self.patience.silent
+                self.timeouts.silent
             };
             let next = since.checked_add(next).unwrap_or(since);
             // The deadlines of later requests are later.
-            let deadline = deadline.or_else(|| now.checked_add(self.patience.request));
+            let deadline = deadline.or_else(|| now.checked_add(self.timeouts.request));
             self.alarm
                 .as_mut()
                 .reset(deadline.map_or(next, |at| at.min(next)));

@@ -5,7 +5,7 @@ use super::task::{CROWD, SILENT};
 use super::*;
 use crate::node::testing;
 
-const PATIENCE: Patience = Patience {
+const PATIENCE: Timeouts = Timeouts {
     request: Duration::from_secs(1),
     silent: Duration::from_secs(1),
     closed: Duration::from_secs(4),

@@ -65,7 +65,7 @@ impl FakeServer {
     }
 
     fn node(&self, login: RedisConnectionInfo) -> Arc<RedisNode> {
-        node(Place::Server(self.address()), login)
+        node(Endpoint::Server(self.address()), login)
     }
 
     /// One connection at a time, until either side ends it.
@@ -158,22 +158,22 @@ impl FakeServer {
     }
 }
 
-pub(in crate::node) fn node(place: Place, login: RedisConnectionInfo) -> Arc<RedisNode> {
-    node_with(0, place, login)
+pub(in crate::node) fn node(endpoint: Endpoint, login: RedisConnectionInfo) -> Arc<RedisNode> {
+    node_with(0, endpoint, login)
 }
 
-fn node_with(replicas: usize, place: Place, login: RedisConnectionInfo) -> Arc<RedisNode> {
-    RedisNode::new(config(replicas, place, login))
+fn node_with(replicas: usize, endpoint: Endpoint, login: RedisConnectionInfo) -> Arc<RedisNode> {
+    RedisNode::new(config(replicas, endpoint, login))
 }
 
 pub(in crate::node) fn config(
     replicas: usize,
-    place: Place,
+    endpoint: Endpoint,
     login: RedisConnectionInfo,
 ) -> ServerConfig {
     ServerConfig {
         name: "fake".into(),
-        place,
+        endpoint,
         login,
         credentials: credentials::Feed::default(),
         tls: None,
@@ -354,8 +354,8 @@ async fn the_process_that_has_waited_longest_is_next() {
     let server = lock_tests::RedisServer::options()
         .everything_permitted()
         .start();
-    let place = Place::Server(Address::Tcp("127.0.0.1".into(), server.port()));
-    let node = node(place, RedisConnectionInfo::default());
+    let endpoint = Endpoint::Server(Address::Tcp("127.0.0.1".into(), server.port()));
+    let node = node(endpoint, RedisConnectionInfo::default());
     for (before, waiter, ahead, lag, after) in [
         // Formats 2 to 5 are a bare id.
         ("50-1", "60-2", 1, 0, "50-1 v1 60-2"),

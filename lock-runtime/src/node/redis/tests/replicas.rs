@@ -5,8 +5,8 @@ use super::*;
 const REPLICAS: usize = 2;
 
 fn with_replicas(server: &FakeServer) -> Arc<RedisNode> {
-    let place = Place::Server(server.address());
-    node_with(REPLICAS, place, RedisConnectionInfo::default())
+    let endpoint = Endpoint::Server(server.address());
+    node_with(REPLICAS, endpoint, RedisConnectionInfo::default())
 }
 
 fn waits(server: &FakeServer) -> Vec<String> {

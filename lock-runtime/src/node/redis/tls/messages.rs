@@ -81,7 +81,7 @@ fn of_certificate(error: &CertificateError) -> String {
 
 /// Reads a name in the format of rustls, such as `DnsName("host")`. The server chooses it, so it can contain anything.
 fn host(presented: &str) -> String {
-    const LONGEST: usize = 100;
+    const MAX_LENGTH: usize = 100;
     let name = ["DnsName(\"", "IpAddress("]
         .iter()
         .find_map(|kind| presented.strip_prefix(kind))
@@ -93,7 +93,7 @@ fn host(presented: &str) -> String {
             '?'
         }
     };
-    name.chars().take(LONGEST).map(visible).collect()
+    name.chars().take(MAX_LENGTH).map(visible).collect()
 }
 
 /// The name of this error in rustls, which does not export its type.

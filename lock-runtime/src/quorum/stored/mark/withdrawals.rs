@@ -24,7 +24,7 @@ use crate::util::time::Backoff;
 const MAX_WITHDRAWALS: usize = 1 << 14;
 
 /// How many marks of its key a call takes back before it stores its own. The oldest are enough, because they keep later ones out.
-const MOST_OF_KEY: usize = 16;
+const MAX_PER_KEY: usize = 16;
 
 /// The pauses before marks are taken back again.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
@@ -100,7 +100,7 @@ impl Withdrawals {
                 let queue = queue.locked();
                 let marks = queue.marks.range((hash, 0)..=(hash, u64::MAX));
                 marks
-                    .take(MOST_OF_KEY)
+                    .take(MAX_PER_KEY)
                     .map(|(_, mark)| Arc::clone(mark))
                     .collect()
             };

@@ -36,11 +36,11 @@ fn quorum(nodes: &[&Arc<dyn Node>]) -> Arc<Quorum> {
     ))
 }
 
-fn wanted() -> LockAttempt {
-    LockAttempt {
+fn request() -> AcquireRequest {
+    AcquireRequest {
         tokens: 1,
-        lookup: Some(Lookup::Result(Recall::First { room: None })),
-        ..LockAttempt::new(&"k".into(), TTL)
+        lookup: Some(Lookup::Result(ResultLookup::First { room: None })),
+        ..AcquireRequest::new(&"k".into(), TTL)
     }
 }
 
@@ -60,14 +60,14 @@ fn result(token: u64, left: Duration) -> Kept {
 }
 
 async fn store(node: &Arc<dyn Node>, result: Kept) {
-    let mut grant = Round::new(&quorum(&[node]), &wanted()).unwrap().grant;
+    let mut grant = Round::new(&quorum(&[node]), &request()).unwrap().grant;
     grant.leave(result);
     grant.release().confirmed().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_result_that_arrives_after_a_full_node_and_a_failed_one_is_settled() {
-    let round = Round::new(&quorum(&[&away(), &node(), &node()]), &wanted()).unwrap();
+    let round = Round::new(&quorum(&[&away(), &node(), &node()]), &request()).unwrap();
     let asked = round.replies.expect(|_, _| true);
     let mut replies: Vec<ReplyTo> = asked.map(|node| round.replies.reply_to(node)).collect();
     replies.remove(0).send(Err("it is down".into()));
@@ -88,11 +88,11 @@ async fn a_clearing_outlives_an_older_result_with_a_longer_life() {
         store(node, result(1, 24 * HOUR)).await;
     }
     let operator = quorum(&[&n1, &n2, &n3, &away(), &away()]);
-    operator.clear_result(&wanted().key, TTL).await.unwrap();
+    operator.clear_result(&request().key, TTL).await.unwrap();
     advance(2 * HOUR).await;
     let caller = quorum(&[&n1, &n2, &away(), &n4, &n5]);
     caller
-        .acquire(&wanted(), Strategy::AllAtOnce)
+        .acquire(&request(), Strategy::AllAtOnce)
         .await
         .expect("the function runs again");
 }
@@ -101,7 +101,7 @@ async fn a_clearing_outlives_an_older_result_with_a_longer_life() {
 async fn needs_release(loses_first_answer: bool) -> bool {
     let node = node();
     store(&node, result(1, HOUR)).await;
-    let round = Round::new(&quorum(&[&node]), &wanted()).unwrap();
+    let round = Round::new(&quorum(&[&node]), &request()).unwrap();
     assert!(!round.ask_one(0).await);
     if loses_first_answer {
         round.replies.reply_to(0).send(Err("no answer".into()));

@@ -134,7 +134,7 @@ pub(super) fn judge(cases: &[Case]) -> Vec<Story> {
     let found = found.into_inner().unwrap();
     assert!(
         found.is_empty(),
-        "to repeat one of these, set LOCK_CASE and run `scripts/test judge::`: {found:#?}"
+        "to repeat one of these, set LOCK_CASE and run `scripts/test combinatorial::`: {found:#?}"
     );
     stories.into_inner().unwrap()
 }
