@@ -1,14 +1,26 @@
-//! One lock on several independent nodes: Redlock
-//! (<https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>).
+//! [Redlock](https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/): one lock on several independent nodes.
 //!
-//! [`Round`] is one attempt, and [`Grant`] its result. There are three differences to the description:
+//! Start with [`Quorum::run_round`] in `acquire/mod.rs`, which performs the first four steps. Paths are relative to this folder.
 //!
-//! - An attempt ends as soon as no later vote can change its result.
-//! - A split vote is settled (see [`contention`]).
-//! - Each request for a lock is followed by its release, on the same connection (see [`grant`]).
+//! 1. **Draw a random owner token**: [`Tokens::fresh`] in `../token.rs`.
+//! 2. **Send `SET key token NX PX ttl` to all nodes**: [`acquire::round::Round::ask`] in `acquire/round.rs`.
+//! 3. **Count a majority**: [`rules::votes::decide`] in `rules/votes.rs`.
+//! 4. **Subtract the elapsed time and the clock drift** from the TTL: [`rules::validity::deadline`] in `rules/validity.rs`.
+//! 5. **Renew the lock** while the body runs: [`crate::lease::Renewers`] in `../lease/renewer.rs`, with
+//!    `../node/redis/scripts/renew.lua`.
+//! 6. **Compare the token and delete the key**: [`Release`] in `release/mod.rs`, with `../node/redis/scripts/release.lua`.
+//!
+//! The attribute expands (`lock-macros/src/expand.rs`) into calls of [`crate::call::Guard`], which lead here. The model checker in
+//! `tests/model` compiles the real [`rules`] for votes, validity, fencing tokens and jobs.
+//!
+//! This implementation differs from the published algorithm in three ways:
+//!
+//! - A round ends as soon as no outstanding vote can change its result.
+//! - Clients break the tie after a split vote, instead of all retrying (`acquire/contention.rs`).
+//! - A release follows its request on the same connection, even if the caller was cancelled ([`Grant`]).
 
+mod acquire;
 mod capacity;
-mod contention;
 pub(crate) mod expiry;
 mod fencing;
 pub(crate) mod force_release;
@@ -18,9 +30,7 @@ mod pacing;
 mod release;
 mod renewal;
 mod replies;
-mod round;
 pub(crate) mod rules;
-mod second_attempt;
 mod startup;
 mod stored;
 mod survey;
@@ -33,18 +43,16 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::{join_all, select};
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::SemaphorePermit;
 
-use crate::error::{LockError, NodeVote, Vote};
+use crate::error::{NodeVote, Vote};
 use crate::key::LockKey;
-use crate::node::{
-    Deadline, LockOwner, Lookup, Node, NodeError, Pending, Remaining, ResultLimit, ResultLookup,
-    Token, Tokens,
-};
+use crate::node::{Deadline, LockOwner, Node, NodeError, Pending, Tokens};
 use crate::runtime::Runtime;
 use crate::telemetry::Counters;
 use crate::util::wall_clock::WallClock;
 
+pub(crate) use acquire::longest_attempt;
+pub(crate) use acquire::request::{AcquireRequest, Strategy};
 pub(crate) use capacity::window;
 pub(crate) use fencing::Fences;
 pub(crate) use grant::Grant;
@@ -67,9 +75,8 @@ use release::background::Background;
 use release::other_processes::OtherProcesses;
 use release::{Backlogs, Retries};
 use replies::Reply;
-use round::Round;
 use rules::ranking;
-use rules::votes::{Decision, majority};
+use rules::votes::majority;
 use startup::bootstrap;
 use stored::late_records::LateRecords;
 use stored::mark::Withdrawals;
@@ -103,61 +110,6 @@ pub(crate) struct Quorum {
     pub(crate) other_processes: OtherProcesses,
     #[cfg(test)]
     pub(crate) second_attempts: crate::telemetry::Counter,
-}
-
-/// A lock that a caller wants from the nodes.
-#[derive(Clone, Debug)]
-pub(crate) struct AcquireRequest {
-    pub(crate) key: LockKey,
-    /// The key in Redis, if it is that of a permit.
-    pub(crate) permit: Option<Arc<str>>,
-    pub(crate) ttl: Duration,
-    /// How many fencing tokens to reserve for this holder and the next ones.
-    pub(crate) tokens: u64,
-    /// The nodes do not grant the lock if they find that the work is done. It needs a fencing token.
-    pub(crate) lookup: Option<Lookup>,
-    pub(crate) origin: Origin,
-    /// The caller expects a busy lock.
-    pub(crate) remaining: Option<Remaining>,
-    pub(crate) result_limit: Option<Arc<ResultLimit>>,
-    /// The caller has the lock with this token already. So an attempt that fails releases nothing.
-    pub(crate) held_as: Option<Arc<Token>>,
-}
-
-impl AcquireRequest {
-    /// A plain lock for a new call.
-    pub(crate) fn new(key: &LockKey, ttl: Duration) -> Self {
-        Self {
-            key: key.clone(),
-            permit: None,
-            ttl,
-            tokens: 0,
-            lookup: None,
-            origin: Origin::New,
-            remaining: None,
-            result_limit: None,
-            held_as: None,
-        }
-    }
-
-    /// The size of a result that a node has left out of its answer.
-    fn large_result(&self) -> Option<usize> {
-        self.result_limit.as_ref()?.exceeded_by()
-    }
-}
-
-/// In which order the nodes are asked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Strategy {
-    AllAtOnce,
-    /// The first node of the key, and the others once it has granted. It avoids split votes, but a refusal is no proof
-    /// that the lock is busy.
-    FirstNodeFirst,
-}
-
-/// The longest time of an attempt, with a split vote.
-pub(crate) fn longest_attempt(node_timeout: Duration) -> Duration {
-    node_timeout.saturating_mul(contention::PATIENCE + 3)
 }
 
 impl Quorum {
@@ -206,47 +158,6 @@ impl Quorum {
         crate::node::reserved(key.as_str(), &self.prefix)
     }
 
-    /// Makes one attempt to get a lock, which can need several rounds.
-    pub(crate) async fn acquire(
-        self: &Arc<Self>,
-        request: &AcquireRequest,
-        strategy: Strategy,
-    ) -> Result<Grant, NotAcquired> {
-        if !self.wait_for_startup(request.origin).await {
-            return Err(LockError::shutting_down(&request.key).into());
-        }
-        let mut earlier = self.background.pending(&request.key);
-        loop {
-            let release = {
-                let acquired = if let Some(Lookup::Result(_)) = request.lookup {
-                    Box::pin(self.recall(request, strategy)).await
-                } else {
-                    let _permit = self.begin_attempt(request).await?;
-                    self.dispatch(request, strategy).await
-                };
-                match (acquired, earlier.take()) {
-                    (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
-                    (acquired, _) => return acquired,
-                }
-            };
-            Box::pin(release.complete()).await;
-        }
-    }
-
-    async fn begin_attempt(
-        &self,
-        request: &AcquireRequest,
-    ) -> Result<SemaphorePermit<'_>, LockError> {
-        let permit = self.pacing.attempt(request.origin).await;
-        let permit = permit.ok_or_else(|| LockError::shutting_down(&request.key))?;
-        // A second proposal of a result is not renewed.
-        if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
-            self.capacity.check_renewals(&request.key)?;
-        }
-        self.backlogs.send_now(&request.key);
-        Ok(permit)
-    }
-
     /// Returns false if a shutdown ends the wait.
     async fn wait_for_startup(&self, origin: Origin) -> bool {
         if self.startup.is_over() {
@@ -259,71 +170,6 @@ impl Quorum {
         )
         .await;
         self.lifecycle.admits(origin)
-    }
-
-    /// Acquires the lock for an operator that clears its record.
-    async fn acquire_to_clear(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-        lookup: Lookup,
-    ) -> Result<Grant, LockError> {
-        /// If the process dies, the lock ends after this time.
-        const TTL: Duration = Duration::from_secs(10);
-        let request = AcquireRequest {
-            tokens: 1,
-            lookup: Some(lookup),
-            ..AcquireRequest::new(key, TTL.min(max_ttl))
-        };
-        let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
-        acquired.map_err(|error| match error.into_error(key) {
-            LockError::NoQuorum { reason, votes, .. } => {
-                LockError::no_quorum(key, format!("was not cleared: {reason}"), votes)
-            }
-            error => error,
-        })
-    }
-
-    async fn dispatch(
-        self: &Arc<Self>,
-        request: &AcquireRequest,
-        strategy: Strategy,
-    ) -> Result<Grant, NotAcquired> {
-        if strategy == Strategy::FirstNodeFirst {
-            return Box::pin(contention::acquire_in_order(self, request)).await;
-        }
-        match self.run_round(request).await {
-            // The nodes may be new. Then they only have no vote until a client gives it to them.
-            Err(NotAcquired::Refused(error))
-                if lacks_votes(&error) && Box::pin(bootstrap(self)).await =>
-            {
-                Box::pin(self.run_round(request)).await
-            }
-            result => result,
-        }
-    }
-
-    async fn run_round(self: &Arc<Self>, request: &AcquireRequest) -> Result<Grant, NotAcquired> {
-        // A caller that has the lock already cannot change its token.
-        let mut may_repeat = request.held_as.is_none();
-        loop {
-            let round = Round::new(self, request)?;
-            round.ask(|_| true);
-            let mut decision = round.decide().await;
-            if decision != Decision::Granted && Box::pin(round.clear_outdated()).await {
-                decision = round.decide().await;
-            }
-            if decision == Decision::Split && request.large_result().is_none() {
-                self.counters.split_votes.add();
-                return Box::pin(contention::settle(round)).await;
-            }
-            if !(std::mem::take(&mut may_repeat) && round.was_interrupted(decision)) {
-                return round.conclude(decision).await;
-            }
-            Box::pin(round.withdraw(decision)).await?;
-            #[cfg(test)]
-            self.second_attempts.add();
-        }
     }
 
     /// Asks all nodes a question. The answers are in the order of the nodes.
@@ -398,12 +244,6 @@ impl Quorum {
     fn deadline(&self) -> Deadline {
         Deadline::within(self.node_timeout)
     }
-}
-
-/// Whether nodes without a vote may be the cause of an error.
-fn lacks_votes(error: &LockError) -> bool {
-    let mut votes = error.votes().iter();
-    error.is_outage() && votes.any(|vote| matches!(vote.vote, Vote::Abstains(_)))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::round::Round;
+use super::acquire::round::Round;
 use super::rules::votes::Decision;
 use super::{AcquireRequest, Fences, Quorum, Strategy};
 use crate::key::LockKey;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::NotAcquired;
-use super::replies::count;
 use super::round::Round;
-use super::rules::votes::Decision;
-use super::verdict::refusal::is_objection;
 use crate::node::NodeError;
+use crate::quorum::NotAcquired;
+use crate::quorum::replies::count;
+use crate::quorum::rules::votes::Decision;
+use crate::quorum::verdict::refusal::is_objection;
 use crate::telemetry::{self, Failure, QuorumOutcome};
 
 impl Round {

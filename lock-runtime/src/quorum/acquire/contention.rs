@@ -1,7 +1,7 @@
 //! Several clients want a lock at the same moment.
 //!
 //! **A split vote**: each client may win some nodes, and none a majority. If all gave up, a cron job would not run at
-//! all. If all tried again at once, the votes could split forever. So all clients [rank](super::rules::ranking) the
+//! all. If all tried again at once, the votes could split forever. So all clients [rank](crate::quorum::rules::ranking) the
 //! nodes in the same way. The client that was granted the lock by the first node continues, and the others let it:
 //!
 //! | the client | does this |
@@ -23,11 +23,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::grant::Grant;
 use super::round::Round;
-use super::rules::votes::{Decision, majority};
-use super::{AcquireRequest, NotAcquired, Quorum};
 use crate::node::Answer;
+use crate::quorum::grant::Grant;
+use crate::quorum::rules::votes::{Decision, majority};
+use crate::quorum::{AcquireRequest, NotAcquired, Quorum};
 use crate::util::time::between;
 
 /// A split vote is settled within this many times `node_timeout`.

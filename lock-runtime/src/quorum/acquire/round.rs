@@ -5,28 +5,31 @@ mod lookup;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::grant::Grant;
-use super::replies::{Count, Inbox, Reply, decide, stored_tokens};
-use super::rules::votes::Decision;
-use super::stored::record;
-use super::verdict::refusal::{self, is_objection};
-use super::verdict::{NotAcquired, done, lacks_record, verdict};
-use super::{AcquireRequest, Quorum};
 use crate::error::LockError;
 use crate::node::{Action, Answer, Kept, Lookup, NodeCommand};
+use crate::quorum::grant::Grant;
+use crate::quorum::replies::{Count, Inbox, Reply, decide, stored_tokens};
+use crate::quorum::rules::votes::Decision;
+use crate::quorum::stored::record;
+use crate::quorum::verdict::refusal::{self, is_objection};
+use crate::quorum::verdict::{NotAcquired, done, lacks_record, verdict};
+use crate::quorum::{AcquireRequest, Quorum};
 use crate::telemetry::{self, QuorumOutcome};
 
-pub(super) struct Round {
-    pub(super) grant: Grant,
-    pub(super) request: AcquireRequest,
-    pub(super) replies: Arc<Inbox<Count>>,
+pub(in crate::quorum) struct Round {
+    pub(in crate::quorum) grant: Grant,
+    pub(in crate::quorum) request: AcquireRequest,
+    pub(in crate::quorum) replies: Arc<Inbox<Count>>,
     /// A node was asked again, although it may have granted the earlier request.
     is_unsure: AtomicBool,
 }
 
 impl Round {
     /// Sends nothing yet. The lease counts from now.
-    pub(super) fn new(quorum: &Arc<Quorum>, request: &AcquireRequest) -> Result<Self, LockError> {
+    pub(in crate::quorum) fn new(
+        quorum: &Arc<Quorum>,
+        request: &AcquireRequest,
+    ) -> Result<Self, LockError> {
         let key = &request.key;
         let grant = Grant::new(quorum, request).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");
@@ -51,13 +54,17 @@ impl Round {
     }
 
     /// Requests the lock from the chosen nodes that have not granted it.
-    pub(super) fn ask(&self, chosen: impl Fn(usize) -> bool) {
+    pub(in crate::quorum) fn ask(&self, chosen: impl Fn(usize) -> bool) {
         self.request(self.request.lookup, |node, reply| {
             chosen(node) && !matches!(reply, Some(Ok(Answer::Granted { .. })))
         });
     }
 
-    pub(super) fn request(&self, lookup: Option<Lookup>, chosen: impl Fn(usize, &Reply) -> bool) {
+    pub(in crate::quorum) fn request(
+        &self,
+        lookup: Option<Lookup>,
+        chosen: impl Fn(usize, &Reply) -> bool,
+    ) {
         let action = Action::Acquire {
             ttl: self.grant.ttl,
             fence: self.grant.last_fence(),
@@ -79,7 +86,7 @@ impl Round {
     }
 
     /// Waits until the votes have a result.
-    pub(super) async fn decide(&self) -> Decision {
+    pub(in crate::quorum) async fn decide(&self) -> Decision {
         let decision = self.count().await;
         match self.request.lookup {
             Some(Lookup::Result(_)) if !matches!(decision, Decision::Granted | Decision::Done) => {
@@ -89,7 +96,7 @@ impl Round {
         }
     }
 
-    pub(super) async fn count(&self) -> Decision {
+    pub(in crate::quorum) async fn count(&self) -> Decision {
         self.replies.enough().await;
         self.spare_refusing_nodes();
         self.read(|replies| verdict(self.request.lookup, replies))
@@ -111,28 +118,28 @@ impl Round {
     }
 
     /// Requests the lock from one node, and waits for the answer. Returns whether the node granted it.
-    pub(super) async fn ask_one(&self, node: usize) -> bool {
+    pub(in crate::quorum) async fn ask_one(&self, node: usize) -> bool {
         self.ask(|chosen| chosen == node);
         self.replies.all().await;
         matches!(self.reply(node), Some(Ok(Answer::Granted { .. })))
     }
 
     /// Asks all nodes who has the lock, and changes nothing.
-    pub(super) async fn look(&self) -> Decision {
+    pub(in crate::quorum) async fn look(&self) -> Decision {
         self.send(Action::Look, |_, _| true);
         self.decide().await
     }
 
-    pub(super) fn read<T>(&self, read: impl FnOnce(&[Reply]) -> T) -> T {
+    pub(in crate::quorum) fn read<T>(&self, read: impl FnOnce(&[Reply]) -> T) -> T {
         self.replies.read(read)
     }
 
-    pub(super) fn reply(&self, node: usize) -> Reply {
+    pub(in crate::quorum) fn reply(&self, node: usize) -> Reply {
         self.replies.read(|replies| replies[node].clone())
     }
 
     /// The nodes that do not grant the lock, although it may be free there.
-    pub(super) fn failed(&self) -> Vec<usize> {
+    pub(in crate::quorum) fn failed(&self) -> Vec<usize> {
         let nodes = 0..self.grant.quorum.nodes.len();
         nodes
             .filter(|node| {
@@ -151,7 +158,10 @@ impl Round {
     }
 
     /// The lock, or why the call does not get it. Then the nodes that have granted it are released.
-    pub(super) async fn conclude(mut self, decision: Decision) -> Result<Grant, NotAcquired> {
+    pub(in crate::quorum) async fn conclude(
+        mut self,
+        decision: Decision,
+    ) -> Result<Grant, NotAcquired> {
         match decision {
             Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
             Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
@@ -208,18 +218,18 @@ impl Round {
     }
 
     /// Requests the lock from all nodes again. A late answer to an earlier request does not count.
-    pub(super) fn begin_again(&mut self, lookup: Lookup) {
+    pub(in crate::quorum) fn begin_again(&mut self, lookup: Lookup) {
         self.replies = inbox(&self.grant.quorum);
         self.is_unsure.store(true, Ordering::Relaxed);
         self.request(Some(lookup), |_, _| true);
     }
 
     /// Whether this node has answered that the job is done.
-    pub(super) fn is_done_at(&self, node: usize) -> bool {
+    pub(in crate::quorum) fn is_done_at(&self, node: usize) -> bool {
         matches!(self.reply(node), Some(Ok(Answer::Done(_))))
     }
 
-    pub(super) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
+    pub(in crate::quorum) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
         let lookup = self.request.lookup;
         self.replies.read(|replies| {
             let Some(record) = done(lookup, replies) else {

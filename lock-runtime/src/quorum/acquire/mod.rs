@@ -1,0 +1,151 @@
+//! Acquires one lock on a majority of the nodes.
+//!
+//! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::acquire`], wrap it to handle
+//! contention, startup and overload.
+
+mod contention;
+pub(super) mod request;
+pub(super) mod round;
+mod second_attempt;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::SemaphorePermit;
+
+use super::rules::votes::Decision;
+use super::startup::bootstrap;
+use super::{Grant, NotAcquired, Quorum};
+use crate::error::{LockError, Vote};
+use crate::key::LockKey;
+use crate::node::{Lookup, ResultLookup};
+
+use request::{AcquireRequest, Strategy};
+use round::Round;
+
+impl Quorum {
+    /// Steps 1 to 4 of [the algorithm](super). On any failure, dropping the round releases the nodes that granted the lock.
+    async fn run_round(self: &Arc<Self>, request: &AcquireRequest) -> Result<Grant, NotAcquired> {
+        // A repeated round has a new owner token, which a caller that already holds the lock cannot use.
+        let mut may_repeat = request.held_as.is_none();
+        loop {
+            // 1. Draw a random owner token, and start the clock.
+            let round = Round::new(self, request)?;
+            // 2. Send the request to all nodes.
+            round.ask(|_| true);
+            // 3. Count the votes. A node with a record that an operator has since cleared gets a second vote.
+            let mut decision = round.decide().await;
+            if decision != Decision::Granted && Box::pin(round.clear_outdated()).await {
+                decision = round.decide().await;
+            }
+            let is_split = decision == Decision::Split && request.large_result().is_none();
+            if !(is_split || std::mem::take(&mut may_repeat) && round.was_interrupted(decision)) {
+                // 4. Return the lock if it has a majority and is still valid. Most calls end here.
+                return round.conclude(decision).await;
+            }
+            if is_split {
+                self.counters.split_votes.add();
+                return Box::pin(contention::settle(round)).await;
+            }
+            // A connection was reset, or this process stalled. Release this token, and try once more.
+            Box::pin(round.withdraw(decision)).await?;
+            #[cfg(test)]
+            self.second_attempts.add();
+        }
+    }
+
+    /// Runs a round with the given strategy.
+    pub(super) async fn dispatch(
+        self: &Arc<Self>,
+        request: &AcquireRequest,
+        strategy: Strategy,
+    ) -> Result<Grant, NotAcquired> {
+        if strategy == Strategy::FirstNodeFirst {
+            return Box::pin(contention::acquire_in_order(self, request)).await;
+        }
+        match self.run_round(request).await {
+            // The nodes may be new. Then they only have no vote until a client gives it to them.
+            Err(NotAcquired::Refused(error))
+                if lacks_votes(&error) && Box::pin(bootstrap(self)).await =>
+            {
+                Box::pin(self.run_round(request)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Makes one attempt to get a lock, which can need several rounds.
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        request: &AcquireRequest,
+        strategy: Strategy,
+    ) -> Result<Grant, NotAcquired> {
+        if !self.wait_for_startup(request.origin).await {
+            return Err(LockError::shutting_down(&request.key).into());
+        }
+        let mut earlier = self.background.pending(&request.key);
+        loop {
+            let release = {
+                let acquired = if let Some(Lookup::Result(_)) = request.lookup {
+                    Box::pin(self.recall(request, strategy)).await
+                } else {
+                    let _permit = self.begin_attempt(request).await?;
+                    self.dispatch(request, strategy).await
+                };
+                match (acquired, earlier.take()) {
+                    (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
+                    (acquired, _) => return acquired,
+                }
+            };
+            Box::pin(release.complete()).await;
+        }
+    }
+
+    pub(super) async fn begin_attempt(
+        &self,
+        request: &AcquireRequest,
+    ) -> Result<SemaphorePermit<'_>, LockError> {
+        let permit = self.pacing.attempt(request.origin).await;
+        let permit = permit.ok_or_else(|| LockError::shutting_down(&request.key))?;
+        // A second proposal of a result is not renewed.
+        if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
+            self.capacity.check_renewals(&request.key)?;
+        }
+        self.backlogs.send_now(&request.key);
+        Ok(permit)
+    }
+
+    /// Acquires the lock for an operator that clears its record.
+    pub(super) async fn acquire_to_clear(
+        self: &Arc<Self>,
+        key: &LockKey,
+        max_ttl: Duration,
+        lookup: Lookup,
+    ) -> Result<Grant, LockError> {
+        /// If the process dies, the lock ends after this time.
+        const TTL: Duration = Duration::from_secs(10);
+        let request = AcquireRequest {
+            tokens: 1,
+            lookup: Some(lookup),
+            ..AcquireRequest::new(key, TTL.min(max_ttl))
+        };
+        let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
+        acquired.map_err(|error| match error.into_error(key) {
+            LockError::NoQuorum { reason, votes, .. } => {
+                LockError::no_quorum(key, format!("was not cleared: {reason}"), votes)
+            }
+            error => error,
+        })
+    }
+}
+
+/// The longest time of an attempt, with a split vote.
+pub(crate) fn longest_attempt(node_timeout: Duration) -> Duration {
+    node_timeout.saturating_mul(contention::PATIENCE + 3)
+}
+
+/// Whether nodes without a vote may be the cause of an error.
+fn lacks_votes(error: &LockError) -> bool {
+    let mut votes = error.votes().iter();
+    error.is_outage() && votes.any(|vote| matches!(vote.vote, Vote::Abstains(_)))
+}
