@@ -1,11 +1,12 @@
-//! Renews all leases of a manager, and ends those whose time is over.
+//! Renews a manager's leases, and ends those that have expired.
 //!
 //! One task does this for all leases. It runs on the thread of the manager, so it continues while a function computes
 //! without `.await`. If the task ends, its leases are lost.
 //!
-//! Four renewals run at a time for each millisecond of `node_timeout`, but at least 128 and at most 2,048. The most urgent one goes first.
+//! The concurrency limit is four renewals per millisecond of `node_timeout`, clamped to between 128 and 2,048. The most
+//! urgent renewal starts first.
 //!
-//! A manager of embedded nodes works on the runtimes of its callers, and has such a task on each of them.
+//! A manager with in-memory nodes runs on its callers' runtimes, with one such task on each.
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::pending;
@@ -30,22 +31,23 @@ use crate::telemetry::Loss;
 use crate::util::mutex::Locked;
 use crate::util::time::between;
 
-/// How many leases the task takes or finishes before the connections get their turn.
+/// How many due leases or finished renewals the task handles before it yields to the connections.
 const TURN: usize = 256;
 
-/// A renewal that failed stays in the window for this part of its pause. So an outage does not keep the thread busy.
+/// A failed renewal keeps its concurrency slot for up to this much of its retry delay, so that an outage does not keep
+/// the thread busy.
 const AFTER_FAILURE: Duration = Duration::from_millis(50);
 
 /// The renewers of a manager.
 #[derive(Debug, Default)]
 pub(crate) struct Renewers {
-    /// For the thread of the manager.
+    /// The renewer on the manager's own thread.
     own: Arc<Renewer>,
     of_callers: Mutex<HashMap<Id, Weak<Renewer>>>,
 }
 
 impl Renewers {
-    /// The renewer for leases that are acquired here.
+    /// Returns the renewer for leases acquired on the current runtime.
     pub(crate) fn here(&self, runtime: &Runtime) -> Arc<Renewer> {
         let Some(id) = runtime.id() else {
             return Arc::clone(&self.own);
@@ -102,22 +104,23 @@ pub(crate) struct Renewer {
     tickets: AtomicU64,
 }
 
-/// The number of a lease.
+/// Identifies a lease within its renewer.
 pub(super) type Ticket = u64;
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// All leases that are not released, and when to look at them.
+    /// All unreleased leases, each with the time of its next check.
     leases: HashMap<Ticket, (Arc<LeaseInner>, Instant)>,
-    /// When the leases that are not lost are due.
+    /// The leases that are not lost, ordered by their next check.
     due: BTreeSet<(Instant, Ticket)>,
     has_task: bool,
-    /// When the task looks next.
+    /// When the task next wakes up.
     next: Option<Instant>,
 }
 
 impl Queue {
-    /// A planned look stays even if its lease was released. Otherwise each short lease would have to wake the task.
+    /// Returns the next wake-up time. A planned wake-up is kept even if its lease was released, because otherwise every
+    /// short lease would have to wake the task.
     fn plan_next(&mut self, now: Instant) -> Option<Instant> {
         let planned = self.next.filter(|next| now < *next);
         self.next = planned
@@ -138,12 +141,12 @@ impl Queue {
 }
 
 impl Renewer {
-    /// For a new lease. It has its ticket before anything can release it.
+    /// Allocates a ticket for a new lease, before anything can release that lease.
     pub(super) fn next_ticket(&self) -> Ticket {
         self.tickets.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Looks at the lease at this time, and then until its release.
+    /// Schedules the lease's first check for `at`, and tracks the lease until it is released.
     pub(super) fn add(self: &Arc<Self>, lease: &Arc<LeaseInner>, at: Instant) {
         let ticket = lease.ticket;
         let mut queue = self.queue();
@@ -177,7 +180,7 @@ impl Renewer {
         drop(removed);
     }
 
-    /// The leases to look at now. They are due again at their end, in case that a renewal takes too long.
+    /// Takes up to `TURN` due leases. Each is rescheduled for its deadline, in case its renewal takes too long.
     fn take_due(&self, now: Instant) -> Vec<Arc<LeaseInner>> {
         let mut queue = self.queue();
         let mut leases = Vec::new();
@@ -202,7 +205,7 @@ impl Renewer {
     }
 }
 
-/// The manager and all of its leases are gone.
+/// Wakes the task so that it exits once the manager and all its leases are gone.
 impl Drop for Renewer {
     fn drop(&mut self) {
         self.changed.notify_one();
@@ -276,7 +279,7 @@ impl Drop for Task {
     }
 }
 
-/// Returns the lease, and whether too few nodes answered.
+/// Attempts one renewal and schedules the next check. Returns the lease and whether the renewal failed.
 async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
     let (ttl, sent) = (lease.options.ttl, lease.quorum.runtime.now());
     if lease.renew().await {
@@ -285,19 +288,19 @@ async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
         return (lease, false);
     }
     let pause = pause_before_retry(ttl, lease.left_for_renewer().unwrap_or_default());
-    // All renewals share one task, and would use up its budget.
+    // All renewals share one task, and would otherwise exhaust its cooperative scheduling budget.
     unconstrained(sleep(pause.min(AFTER_FAILURE))).await;
     look_again(&lease, pause.saturating_sub(AFTER_FAILURE));
     (lease, true)
 }
 
-/// Schedules the next look at a lease, or finishes it if it has ended.
+/// Schedules the lease's next check, or notifies its holder if it has ended.
 fn look_again(lease: &LeaseInner, pause: Duration) {
     if let Some(at) = lease.next_look(pause) {
         return lease.renewer.queue().schedule(lease.ticket, at);
     }
     lease.notify_if_ended();
-    // Otherwise, the holder releases it. A shutdown does not wait for that.
+    // Normally the holder releases the lock, but a shutdown does not wait for that.
     if !lease.quorum.lifecycle.is_open() {
         lease.release_if_unused();
     }
@@ -308,7 +311,7 @@ pub(super) fn pause_before_renewal(ttl: Duration, used: Duration) -> Duration {
     (ttl / 3).min((ttl / 2).saturating_sub(used))
 }
 
-/// Several attempts fit into the remaining time, but nodes in trouble do not get too many requests.
+/// A jittered delay that fits several retries into the remaining time without flooding unhealthy nodes.
 fn pause_before_retry(ttl: Duration, left: Duration) -> Duration {
     let most = (ttl / 20).min(left / 4);
     between(most / 2, most).clamp(Duration::from_millis(2), Duration::from_secs(1))

@@ -1,7 +1,8 @@
 //! A lock that one attempt has acquired, or may have acquired.
 //!
-//! It exists before the first request is sent. If it is dropped, each node that was sent the request gets a release, on
-//! the same connection and after the request.
+//! A grant is created before the first request is sent, so that a cancelled attempt is also released. Dropping it sends
+//! a release to each node that may have granted the lock, after the request and on the same connection. The exception
+//! is a lock that the caller already held (`keeps_lock`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,22 +25,22 @@ pub(crate) struct Grant {
     pub(crate) key: LockKey,
     pub(super) owner: Arc<Ownership>,
     pub(crate) ttl: Duration,
-    /// Before the first byte was sent. The lease counts from here.
+    /// The start of the lease, taken before the first byte was sent.
     pub(crate) sent: Instant,
     /// The fencing tokens. The first one belongs to the holder.
     pub(crate) fence: Option<Block>,
-    /// If it is released earlier, the lock stays until then.
+    /// The lock stays on the nodes until this time, even if it is released earlier.
     pub(crate) keep_until: Option<Instant>,
     /// A majority has granted it, so other processes may wait for its release.
     pub(crate) was_granted: bool,
-    /// The function that releases it, if it was not lost before.
+    /// The metrics of the function that releases the lock, unless the lease was lost first.
     pub(crate) released_by: Option<CallMetrics>,
-    /// Its function does not wait for the release.
+    /// The call does not wait for the release.
     pub(crate) releases_in_background: bool,
-    /// How often it was handed over in this process.
+    /// How many times the lock was handed over within this process.
     pub(crate) handovers: u32,
     pub(crate) found: Found,
-    /// A node only frees the lock if it stores the result.
+    /// The caller already held the lock, so dropping this grant releases it only if there is a result to store.
     pub(super) keeps_lock: bool,
     success: Option<Box<Success>>,
     is_released: bool,
@@ -78,7 +79,8 @@ impl Grant {
         })
     }
 
-    /// For a call whose lock is in the database. A shutdown waits for it, and a renewal takes the lock if the nodes are back.
+    /// Creates a grant without contacting the nodes, for a call whose lock is in the database. A shutdown waits for it,
+    /// and a renewal acquires the lock on the nodes if they have recovered.
     pub(crate) fn without_nodes(
         quorum: &Arc<Quorum>,
         key: &LockKey,
@@ -87,7 +89,7 @@ impl Grant {
         Self::new(quorum, &AcquireRequest::new(key, ttl))
     }
 
-    /// The end of the lease. If the TTL is too short, it has ended already.
+    /// The lease's deadline. It has already passed if the TTL does not exceed the drift allowance.
     pub(crate) fn until(&self) -> Instant {
         validity::deadline(self.sent, self.ttl).unwrap_or(self.sent)
     }
@@ -116,7 +118,7 @@ impl Grant {
         }
     }
 
-    /// The release will leave this record on all nodes.
+    /// Sets the last-run record or result that the release will store on all nodes.
     pub(super) fn leave(&mut self, kept: Kept) {
         self.success = Some(Box::new(Success::new(kept, self.quorum.runtime.now())));
     }

@@ -1,17 +1,21 @@
-//! [Redlock](https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/): one lock on several independent nodes.
+//! [Redlock](https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/): one lock on several independent
+//! nodes.
 //!
-//! Start with [`Quorum::run_round`] in `acquire/mod.rs`, which performs the first four steps. Paths are relative to this folder.
+//! Start with [`Quorum::run_round`] in `acquire/mod.rs`, which performs the first four steps. Paths are relative to
+//! this folder.
 //!
 //! 1. **Draw a random owner token**: [`Tokens::fresh`] in `../token.rs`.
 //! 2. **Send `SET key token NX PX ttl` to all nodes**: [`acquire::round::Round::ask`] in `acquire/round.rs`.
 //! 3. **Count a majority**: [`rules::votes::decide`] in `rules/votes.rs`.
-//! 4. **Subtract the elapsed time and the clock drift** from the TTL: [`rules::validity::deadline`] in `rules/validity.rs`.
+//! 4. **Subtract the elapsed time and the clock drift** from the TTL: [`rules::validity::deadline`] in
+//!    `rules/validity.rs`.
 //! 5. **Renew the lock** while the body runs: [`crate::lease::Renewers`] in `../lease/renewer.rs`, with
 //!    `../node/redis/scripts/renew.lua`.
-//! 6. **Compare the token and delete the key**: [`Release`] in `release/mod.rs`, with `../node/redis/scripts/release.lua`.
+//! 6. **Compare the token and delete the key**: [`Release`] in `release/mod.rs`, with
+//!    `../node/redis/scripts/release.lua`.
 //!
-//! The attribute expands (`lock-macros/src/expand.rs`) into calls of [`crate::call::Guard`], which lead here. The model checker in
-//! `tests/model` compiles the real [`rules`] for votes, validity, fencing tokens and jobs.
+//! The attribute expands (`lock-macros/src/expand.rs`) into calls of [`crate::call::Guard`], which lead here. The model
+//! checker in `tests/model` compiles the real [`rules`] for votes, validity, fencing tokens and jobs.
 //!
 //! This implementation differs from the published algorithm in three ways:
 //!
@@ -94,7 +98,7 @@ pub(crate) struct Quorum {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) startup: Startup,
     fences: Fences,
-    /// Is stored next to each owner token, for operators.
+    /// Stored next to each owner token, so that operators can identify the holder.
     pub(crate) label: Option<Arc<str>>,
     pacing: Pacing,
     pub(crate) capacity: Capacity,
@@ -147,13 +151,13 @@ impl Quorum {
         }
     }
 
-    /// No lock is acquired any more.
+    /// Rejects all further acquisitions.
     pub(crate) fn stop(&self) {
         self.lifecycle.stop();
         self.pacing.close();
     }
 
-    /// Why this key cannot be a lock on these nodes, if it cannot.
+    /// Returns the reason if this key is reserved and cannot be used for a lock.
     pub(crate) fn reserved(&self, key: &LockKey) -> Option<&'static str> {
         crate::node::reserved(key.as_str(), &self.prefix)
     }
@@ -172,7 +176,7 @@ impl Quorum {
         self.lifecycle.admits(origin)
     }
 
-    /// Asks all nodes a question. The answers are in the order of the nodes.
+    /// Sends a request to all nodes in parallel, and returns the responses in node order.
     pub(crate) async fn ask_all<T>(
         &self,
         deadline: Deadline,
@@ -205,7 +209,7 @@ impl Quorum {
         false
     }
 
-    /// Describes the answers for an error.
+    /// Converts the responses into the votes that an error reports.
     fn votes(
         &self,
         replies: &[Reply],
@@ -221,7 +225,7 @@ impl Quorum {
         nodes.filter_map(vote).collect()
     }
 
-    /// The positions of the nodes in the order in which they decide about a key.
+    /// The node indices in this key's tie-breaking order.
     fn ranks(&self, wire: &str) -> Vec<usize> {
         ranking::ranks(wire, self.nodes.iter().map(|node| &**node.name()))
     }
@@ -240,7 +244,7 @@ impl Quorum {
         &self.nodes
     }
 
-    /// For nodes that are asked now.
+    /// The deadline for a request that is sent now.
     fn deadline(&self) -> Deadline {
         Deadline::within(self.node_timeout)
     }

@@ -1,22 +1,25 @@
-//! Several clients want a lock at the same moment.
+//! Resolves contention between clients that request a lock at the same time.
 //!
-//! **A split vote**: each client may win some nodes, and none a majority. If all gave up, a cron job would not run at
-//! all. If all tried again at once, the votes could split forever. So all clients [rank](crate::quorum::rules::ranking) the
-//! nodes in the same way. The client that was granted the lock by the first node continues, and the others let it:
+//! **In a split vote**, each client wins some nodes but none has a quorum. If all gave up, a cron job would not run,
+//! and if all retried immediately, the vote could split forever. To break the tie, all clients
+//! [rank](crate::quorum::rules::ranking) the nodes in the same order. The client that won the highest-ranked node
+//! *leads*, and the others back off:
 //!
 //! | the client | does this |
 //! |---|---|
-//! | was granted the lock by the first node that answered it | leads: keeps its votes, and asks the other nodes again |
-//! | was not | releases its votes, and then only looks at the nodes |
+//! | won the highest-ranked node that responded | leads: keeps its partial grants and retries the other nodes |
+//! | did not win that node | releases its partial grants, then sends read-only probes |
 //! | sees that another client has a majority | reports that the lock is busy |
-//! | sees enough free nodes for a majority | asks the first free node, and leads if that grants the lock |
+//! | sees enough free nodes for a majority | tries the highest-ranked free node, and leads if that grants the lock |
 //!
-//! Two clients can lead at once, if different nodes answered them first. A majority is still needed, so only one gets
-//! the lock. All this ends after a short time, because the leader may have crashed. Then the lock counts as busy.
+//! Two clients can lead at once if they received responses from different nodes. This is safe because each still needs
+//! a quorum. The tie-break has a time limit, because the leading client may have crashed. After that, the lock is
+//! reported as busy.
 //!
-//! **After a release**, all waiting processes know it at once. To avoid a split vote, they ask the first node alone,
-//! and the others only once it has granted the lock. If it refuses, the client has sent one request, and has nothing to
-//! release. But one node cannot prove that the lock is busy. So a waiting client sometimes asks all nodes.
+//! **After a release**, waiting processes are notified at the same time. To avoid a split vote, each contacts the
+//! highest-ranked node first, and the others only once that node has granted the lock. A rejection then costs one
+//! request and leaves nothing to release. One node cannot prove that the lock is busy, however, so a waiting client
+//! sometimes contacts all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,16 +33,16 @@ use crate::quorum::rules::votes::{Decision, majority};
 use crate::quorum::{AcquireRequest, NotAcquired, Quorum};
 use crate::util::time::between;
 
-/// A split vote is settled within this many times `node_timeout`.
+/// The time limit for a tie-break, as a multiple of `node_timeout`.
 pub(super) const PATIENCE: u32 = 3;
 
-/// How often a client looks at the nodes before the lock counts as busy.
+/// How many times a client probes the nodes before it reports the lock as busy.
 const MAX_LOOKS: u32 = 24;
 
-/// How often a leader asks the other nodes again before it gives up.
+/// How many times a leading client retries the other nodes before it gives up.
 const MAX_REPEATS: u32 = 6;
 
-/// The bounds of the pause before the nodes are asked again. It grows.
+/// The bounds of the jittered backoff, which grows with each retry.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(25));
 
 fn pause(number: u32) -> Duration {
@@ -47,7 +50,7 @@ fn pause(number: u32) -> Duration {
     between(min, (min * 4 * (number + 1)).min(max))
 }
 
-/// Continues after a split vote, until a client has the lock. See the [module](self).
+/// Breaks the tie after a split vote, within the time and retry limits. See the [module](self).
 pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
     let quorum = Arc::clone(&split.grant.quorum);
     let request = split.request.clone();
@@ -60,15 +63,15 @@ pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
             decision => return round.conclude(decision).await,
         }
     }
-    // Another client leads. Each look is a new round, and only the last one can end with the lock.
+    // Let another client lead. Each probe is a new round, and only the last one can acquire the lock.
     let mut refusing = Vec::new();
     for number in 0..MAX_LOOKS {
         if until <= Instant::now() {
             break;
         }
-        // A node may answer a look, but not grant the lock, for example if its memory is full.
+        // A node may respond to a probe but not grant the lock, for example if it is out of memory.
         refusing.extend(round.failed());
-        // This releases the votes.
+        // Dropping the round releases its partial grants.
         drop(round);
         sleep(pause(number)).await;
 
@@ -90,7 +93,7 @@ pub(super) async fn settle(split: Round) -> Result<Grant, NotAcquired> {
     round.conclude(Decision::Split).await
 }
 
-/// Asks one node before the others. See the [module](self).
+/// Contacts the highest-ranked usable node before the others. See the [module](self).
 pub(super) async fn acquire_in_order(
     quorum: &Arc<Quorum>,
     request: &AcquireRequest,
@@ -99,7 +102,7 @@ pub(super) async fn acquire_in_order(
     let ranks = quorum.ranks(&round.grant.owner.key);
     let may_fail = ranks.len() - majority(ranks.len());
     for &first in ranks.iter().take(may_fail + 1) {
-        // One record is no proof that the job is done.
+        // One node's last-run record does not prove that the job is done.
         if round.ask_one(first).await || round.is_done_at(first) {
             round.ask(|_| true);
             let decision = lead(&round, patience(quorum, request.ttl)).await;
@@ -113,14 +116,14 @@ pub(super) async fn acquire_in_order(
     round.conclude(Decision::NoQuorum).await
 }
 
-/// Until when a client settles a split vote.
+/// The deadline for a tie-break that starts now.
 fn patience(quorum: &Quorum, ttl: Duration) -> Instant {
     let now = Instant::now();
     let max = quorum.node_timeout.saturating_mul(PATIENCE).min(ttl);
     now.checked_add(max).unwrap_or(now)
 }
 
-/// Asks the other nodes again until a client has a majority, or the time is over.
+/// Retries the other nodes while the vote is split, until the deadline, the retry limit or a shutdown.
 async fn lead(round: &Round, until: Instant) -> Decision {
     let lifecycle = &round.grant.quorum.lifecycle;
     for number in 0..MAX_REPEATS {
@@ -135,7 +138,7 @@ async fn lead(round: &Round, until: Instant) -> Decision {
     round.decide().await
 }
 
-/// The first free node, if there are enough free nodes for a majority.
+/// The highest-ranked free node, if enough nodes are free for a quorum.
 fn first_free_node(round: &Round, ranks: &[usize], refusing: &[usize]) -> Option<usize> {
     let is_free =
         |node: &&usize| round.reply(**node) == Some(Ok(Answer::Free)) && !refusing.contains(node);
@@ -144,7 +147,7 @@ fn first_free_node(round: &Round, ranks: &[usize], refusing: &[usize]) -> Option
     (nodes.count() + 1 >= majority(ranks.len())).then_some(*first)
 }
 
-/// Whether the first node that answered has granted the lock.
+/// Whether the highest-ranked node that responded without an error granted the lock.
 fn has_first_node(round: &Round, ranks: &[usize]) -> bool {
     let mut answers = ranks.iter().filter_map(|&node| round.reply(node)?.ok());
     matches!(answers.next(), Some(Answer::Granted { .. }))

@@ -1,7 +1,7 @@
 //! Acquires one lock on a majority of the nodes.
 //!
-//! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::acquire`], wrap it to handle
-//! contention, startup and overload.
+//! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::acquire`], wrap it to
+//! handle contention, startup and overload.
 
 mod contention;
 pub(super) mod request;
@@ -24,7 +24,8 @@ use request::{AcquireRequest, Strategy};
 use round::Round;
 
 impl Quorum {
-    /// Steps 1 to 4 of [the algorithm](super). On any failure, dropping the round releases the nodes that granted the lock.
+    /// Steps 1 to 4 of [the algorithm](super). On any failure, dropping the round releases the nodes that granted the
+    /// lock.
     async fn run_round(self: &Arc<Self>, request: &AcquireRequest) -> Result<Grant, NotAcquired> {
         // A repeated round has a new owner token, which a caller that already holds the lock cannot use.
         let mut may_repeat = request.held_as.is_none();
@@ -64,7 +65,7 @@ impl Quorum {
             return Box::pin(contention::acquire_in_order(self, request)).await;
         }
         match self.run_round(request).await {
-            // The nodes may be new. Then they only have no vote until a client gives it to them.
+            // In a new deployment, the nodes abstain only until a client bootstraps them.
             Err(NotAcquired::Refused(error))
                 if lacks_votes(&error) && Box::pin(bootstrap(self)).await =>
             {
@@ -107,7 +108,7 @@ impl Quorum {
     ) -> Result<SemaphorePermit<'_>, LockError> {
         let permit = self.pacing.attempt(request.origin).await;
         let permit = permit.ok_or_else(|| LockError::shutting_down(&request.key))?;
-        // A second proposal of a result is not renewed.
+        // The lock for a result's second proposal is not renewed, so it needs no renewal capacity.
         if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
             self.capacity.check_renewals(&request.key)?;
         }
@@ -115,14 +116,14 @@ impl Quorum {
         Ok(permit)
     }
 
-    /// Acquires the lock for an operator that clears its record.
+    /// Acquires the lock so that an operator can clear what is stored for its key.
     pub(super) async fn acquire_to_clear(
         self: &Arc<Self>,
         key: &LockKey,
         max_ttl: Duration,
         lookup: Lookup,
     ) -> Result<Grant, LockError> {
-        /// If the process dies, the lock ends after this time.
+        /// If the process dies, the lock expires within this time.
         const TTL: Duration = Duration::from_secs(10);
         let request = AcquireRequest {
             tokens: 1,
@@ -139,12 +140,12 @@ impl Quorum {
     }
 }
 
-/// The longest time of an attempt, with a split vote.
+/// The maximum duration of an attempt, including the tie-break after a split vote.
 pub(crate) fn longest_attempt(node_timeout: Duration) -> Duration {
     node_timeout.saturating_mul(contention::PATIENCE + 3)
 }
 
-/// Whether nodes without a vote may be the cause of an error.
+/// Whether abstaining nodes may have caused this error.
 fn lacks_votes(error: &LockError) -> bool {
     let mut votes = error.votes().iter();
     error.is_outage() && votes.any(|vote| matches!(vote.vote, Vote::Abstains(_)))

@@ -7,22 +7,22 @@ use crate::key::LockKey;
 use crate::node::{Lookup, Remaining, ResultLimit, Token};
 use crate::quorum::Origin;
 
-/// A lock that a caller wants from the nodes.
+/// The parameters of an attempt to acquire one lock.
 #[derive(Clone, Debug)]
 pub(crate) struct AcquireRequest {
     pub(crate) key: LockKey,
-    /// The key in Redis, if it is that of a permit.
+    /// The Redis key, if the lock is a semaphore permit.
     pub(crate) permit: Option<Arc<str>>,
     pub(crate) ttl: Duration,
     /// How many fencing tokens to reserve for this holder and the next ones.
     pub(crate) tokens: u64,
-    /// The nodes do not grant the lock if they find that the work is done. It needs a fencing token.
+    /// What the nodes check first: they do not grant the lock if the work is already done. Requires a fencing token.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
-    /// The caller expects a busy lock.
+    /// Set if the lock is likely to be busy, to receive its remaining TTL.
     pub(crate) remaining: Option<Remaining>,
     pub(crate) result_limit: Option<Arc<ResultLimit>>,
-    /// The caller has the lock with this token already. So an attempt that fails releases nothing.
+    /// The owner token with which the caller already holds the lock. If set, a failed attempt releases nothing.
     pub(crate) held_as: Option<Arc<Token>>,
 }
 
@@ -42,17 +42,17 @@ impl AcquireRequest {
         }
     }
 
-    /// The size of a result that a node has left out of its answer.
+    /// The size of a stored result that a node omitted from its response because it exceeds `result_limit`.
     pub(in crate::quorum) fn large_result(&self) -> Option<usize> {
         self.result_limit.as_ref()?.exceeded_by()
     }
 }
 
-/// In which order the nodes are asked.
+/// The order in which the nodes are contacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strategy {
     AllAtOnce,
-    /// The first node of the key, and the others once it has granted. It avoids split votes, but a refusal is no proof
-    /// that the lock is busy.
+    /// Contacts the key's highest-ranked node first, and the others once it has granted the lock. This avoids split
+    /// votes, but one rejection does not prove that the lock is busy.
     FirstNodeFirst,
 }

@@ -1,4 +1,4 @@
-//! One request for a lock to all nodes, with one owner token. After a split vote, an attempt needs several rounds.
+//! A round requests a lock from the nodes with one owner token. After a split vote, an attempt may need several.
 
 mod lookup;
 
@@ -20,12 +20,12 @@ pub(in crate::quorum) struct Round {
     pub(in crate::quorum) grant: Grant,
     pub(in crate::quorum) request: AcquireRequest,
     pub(in crate::quorum) replies: Arc<Inbox<Count>>,
-    /// A node was asked again, although it may have granted the earlier request.
+    /// A request was repeated to a node that may have granted the earlier one.
     is_unsure: AtomicBool,
 }
 
 impl Round {
-    /// Sends nothing yet. The lease counts from now.
+    /// Creates a round without sending anything. The lease's validity is measured from now.
     pub(in crate::quorum) fn new(
         quorum: &Arc<Quorum>,
         request: &AcquireRequest,
@@ -41,7 +41,7 @@ impl Round {
         if let Some(limit) = &request.result_limit {
             grant.owner.result_limit.get_or_init(|| Arc::clone(limit));
         }
-        // After the grant was counted. Otherwise a shutdown could miss it.
+        // Check only after the grant has been counted, or a concurrent shutdown could miss it.
         if !quorum.lifecycle.admits(request.origin) {
             return Err(LockError::shutting_down(key));
         }
@@ -85,7 +85,7 @@ impl Round {
         self.replies.send(&quorum.nodes, &command, chosen);
     }
 
-    /// Waits until the votes have a result.
+    /// Waits until the votes decide the round.
     pub(in crate::quorum) async fn decide(&self) -> Decision {
         let decision = self.count().await;
         match self.request.lookup {
@@ -102,7 +102,7 @@ impl Round {
         self.read(|replies| verdict(self.request.lookup, replies))
     }
 
-    /// A node that has refused the lock needs no release.
+    /// Excludes the nodes that rejected the request from the release.
     fn spare_refusing_nodes(&self) {
         // An earlier request may have taken the lock on a node that has a record now.
         let is_sure = !self.is_unsure.load(Ordering::Relaxed);
@@ -117,14 +117,14 @@ impl Round {
         });
     }
 
-    /// Requests the lock from one node, and waits for the answer. Returns whether the node granted it.
+    /// Requests the lock from one node and waits for its response. Returns whether it granted the lock.
     pub(in crate::quorum) async fn ask_one(&self, node: usize) -> bool {
         self.ask(|chosen| chosen == node);
         self.replies.all().await;
         matches!(self.reply(node), Some(Ok(Answer::Granted { .. })))
     }
 
-    /// Asks all nodes who has the lock, and changes nothing.
+    /// Probes all nodes for the lock's owner, without changing anything.
     pub(in crate::quorum) async fn look(&self) -> Decision {
         self.send(Action::Look, |_, _| true);
         self.decide().await
@@ -138,7 +138,7 @@ impl Round {
         self.replies.read(|replies| replies[node].clone())
     }
 
-    /// The nodes that do not grant the lock, although it may be free there.
+    /// The nodes that failed or rejected the request, although the lock may be free there.
     pub(in crate::quorum) fn failed(&self) -> Vec<usize> {
         let nodes = 0..self.grant.quorum.nodes.len();
         nodes
@@ -157,7 +157,8 @@ impl Round {
             .collect()
     }
 
-    /// The lock, or why the call does not get it. Then the nodes that have granted it are released.
+    /// Returns the lock if a quorum granted it, its fencing token (if any) is accepted and the lease is still valid.
+    /// Otherwise, returns the reason and releases any partial grants.
     pub(in crate::quorum) async fn conclude(
         mut self,
         decision: Decision,
@@ -173,7 +174,7 @@ impl Round {
         if decision == Decision::NoQuorum
             && self.read(|replies| replies.iter().flatten().flatten().any(is_objection))
         {
-            // The other answers show whether the request is wrong, or this node.
+            // The remaining responses show whether the fault is in the request or in this node.
             self.replies.all().await;
         }
         if decision != Decision::Granted {
@@ -201,8 +202,8 @@ impl Round {
         Ok(self.grant)
     }
 
-    /// If no node has granted the lock so far, the late ones will hardly do it. So they only get a release if they do, or
-    /// if their time is over.
+    /// If every response so far is a rejection, the remaining nodes are unlikely to grant the lock. The release then
+    /// waits for them in the background, and skips those that also reject it. A node that times out is still sent one.
     fn release_after_answers(self) {
         let is_refusal = |answer: &_| matches!(answer, Ok(Answer::Done(_) | Answer::Held(_)));
         if self.read(|replies| replies.iter().flatten().all(is_refusal)) {
@@ -217,14 +218,14 @@ impl Round {
         self.spare_refusing_nodes();
     }
 
-    /// Requests the lock from all nodes again. A late answer to an earlier request does not count.
+    /// Requests the lock from all nodes again, ignoring late responses to earlier requests.
     pub(in crate::quorum) fn begin_again(&mut self, lookup: Lookup) {
         self.replies = inbox(&self.grant.quorum);
         self.is_unsure.store(true, Ordering::Relaxed);
         self.request(Some(lookup), |_, _| true);
     }
 
-    /// Whether this node has answered that the job is done.
+    /// Whether this node reported the work as done.
     pub(in crate::quorum) fn is_done_at(&self, node: usize) -> bool {
         matches!(self.reply(node), Some(Ok(Answer::Done(_))))
     }
@@ -249,7 +250,7 @@ fn inbox(quorum: &Quorum) -> Arc<Inbox<Count>> {
 }
 
 impl Grant {
-    /// Fails if the lease has ended already.
+    /// Fails if the lease has already expired.
     pub(crate) fn check_time(&self) -> Result<(), LockError> {
         let now = self.quorum.runtime.now();
         if now < self.until() {

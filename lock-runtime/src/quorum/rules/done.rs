@@ -1,22 +1,22 @@
-//! Whether a job with `every` or `tick` is done already, from the answers of the nodes.
+//! Decides from the nodes' votes whether a job with `every` or `tick` is already done.
 //!
-//! After a successful run, a majority of the nodes has its record. So a later caller cannot be granted the lock by a
-//! majority of nodes without the record.
+//! After a successful run, a quorum stores its last-run record, so the nodes without it cannot form a quorum for a
+//! later caller.
 //!
-//! An operator can clear the record, so that the job runs again. The clearing has a fencing token. A run with a smaller
-//! token does not count any more, even if a node was away and still has its record.
+//! An operator can clear the record so that the job runs again. Clearing has its own fencing token. A run with a
+//! smaller token no longer counts, even if a node was unreachable and still has its record.
 
 use super::votes::majority;
 
-/// The answer of one node.
+/// One node's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JobVote {
     /// It granted the lock.
     Granted {
-        /// The fencing token of the last clearing that it knows, or 0.
+        /// The fencing token of the last clearing on this node, or 0.
         cleared: u64,
     },
-    /// Its record says that the job is done.
+    /// Its last-run record shows the job as done.
     Done {
         cleared: u64,
         /// The fencing token of the run.
@@ -24,9 +24,9 @@ pub(crate) enum JobVote {
     },
     /// Another caller has the lock there.
     Held,
-    /// It gave no usable answer.
+    /// It returned no usable response.
     Failed,
-    /// It has not answered yet.
+    /// It has not responded yet.
     Pending,
 }
 
@@ -46,9 +46,9 @@ pub(crate) fn is_outdated(node: JobVote, last_cleared: u64) -> bool {
 
 /// Whether the job is done.
 ///
-/// `one_is_enough`: for `tick`, a single record proves that the job is done. With `every`, a record stops counting
-/// after some time. If the clock of one node stands still, its record would stop all runs. So there the job is only done
-/// if no majority can grant the lock, even after other callers have left.
+/// `one_is_enough` is set for `tick`, where one current record among a quorum of votes proves that the job is done.
+/// With `every`, a record counts only for a limited time, so one node with a stopped clock could block all runs. Such a
+/// job is therefore done only if no quorum can grant the lock, even after other callers release it.
 pub(crate) fn is_done(
     nodes: &(impl Iterator<Item = JobVote> + Clone),
     one_is_enough: bool,
@@ -61,7 +61,7 @@ pub(crate) fn is_done(
     let last = last_cleared(nodes.clone());
     let is_current = |node| matches!(node, JobVote::Done { .. }) && !is_outdated(node, last);
     let may_run = all - done - failed >= majority(all);
-    // With fewer answers, the last clearing may be unknown.
+    // Fewer votes than a quorum could miss the last clearing.
     let is_known = done + granted >= majority(all);
     is_known && nodes.clone().any(is_current) && (one_is_enough || !may_run)
 }
@@ -84,7 +84,7 @@ mod tests {
                 cleared: 7,
                 token: 8,
             },
-            // It did not know of the clearing, because too few nodes were cleared.
+            // This run missed the clearing, which reached too few nodes.
             'u' => JobVote::Done {
                 cleared: 0,
                 token: 9,

@@ -1,15 +1,15 @@
-//! Fencing tokens: numbers that grow with each later holder of a key.
+//! Fencing tokens: numbers that increase with each new holder of a key.
 //!
-//! A client proposes the time in microseconds, or more. Each node that grants the lock stores the proposal if it is
-//! larger than the stored token, and returns the stored one. The token is valid once a majority has accepted it. The
-//! majorities of two holders share a node. On that node, the later holder finds the token of the earlier one. So clocks
-//! only decide if one round is enough.
+//! A client proposes at least the Unix time in microseconds. Each node that grants the lock returns its previous token,
+//! and stores the proposal if that is larger. The token is valid once a quorum has accepted it. Any two quorums share a
+//! node, where the later holder finds the earlier holder's token. As long as the nodes keep their tokens, clocks
+//! therefore affect only whether one round is enough.
 //!
 //! If several tasks of a process wait for the lock, a block of tokens is reserved for them. The nodes store its last
 //! token, and accept the block if they had less than its first one.
 //!
-//! A second round only counts nodes on which the lock is still ours. Another node may have given a smaller token to
-//! another client.
+//! A second round counts only the nodes on which this client still holds the lock, because any other node may have
+//! given a smaller token to another client.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -17,15 +17,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// since 1970 reach it in the year 2255.
 const LARGEST: u64 = 1 << 53;
 
-/// The largest token that is taken from a clock. So a clock that was once far ahead leaves enough tokens for later
-/// holders.
+/// Caps tokens taken from a clock, so that a clock that was once far ahead leaves enough for later holders.
 const LATEST: u64 = LARGEST - (1 << 40);
 
-/// What to propose at this time, if tokens up to `seen` are known.
+/// Returns the block to propose at `now`, where `seen` is the largest known token.
 ///
-/// The block ends at the time at which the same tokens could have been proposed one by one. Otherwise the tokens of
-/// many short locks would add up and run ahead of all clocks. If a node then loses its data, only clocks make tokens
-/// grow.
+/// The block's end is measured from the clock, at one token per microsecond, rather than from `seen`. Otherwise, the
+/// blocks of many short locks would accumulate and run ahead of all clocks. That matters when a node loses its data,
+/// because only the clocks then keep tokens increasing.
 pub(crate) fn proposal(now: SystemTime, seen: u64, tokens: u64) -> Block {
     let micros = now
         .duration_since(UNIX_EPOCH)
@@ -83,7 +82,8 @@ pub(crate) enum Settled {
     Raise(u64),
 }
 
-/// `stored`: the earlier token of each node that answered. `majority`: of all configured nodes.
+/// Decides whether a quorum accepted the proposal. `stored` has the previous token of each node that responded, and
+/// `majority` is the quorum size for all configured nodes.
 pub(crate) fn settle(proposal: Block, stored: &[u64], majority: usize) -> Settled {
     let accepted = stored.iter().filter(|stored| **stored < proposal.first);
     if accepted.count() >= majority {

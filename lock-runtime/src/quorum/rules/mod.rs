@@ -1,5 +1,5 @@
-//! The rules of the protocol. They are pure: they read no clock, and know nothing about Redis. The model in
-//! `tests/model` uses the same files.
+//! The protocol's rules as pure functions, which neither read a clock nor depend on Redis. The model checker in
+//! `tests/model` compiles the same files for votes, validity, fencing tokens and jobs.
 
 pub(crate) mod done;
 pub(crate) mod fence;

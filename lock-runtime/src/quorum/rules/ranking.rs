@@ -1,12 +1,12 @@
-//! In which order the nodes decide about a key after a split vote. All clients with the same nodes use the same order.
-//! Each key has its own, so the load is spread over the nodes.
+//! Ranks the nodes to break the tie after a split vote. All clients with the same node names compute the same ranking.
+//! It varies by key, which spreads the load across the nodes.
 //!
 //! This is rendezvous hashing (Thaler and Ravishankar, 1998): each node gets a score for the key, and the highest is
 //! first.
 
 use std::cmp::Reverse;
 
-/// The positions of the nodes. The first one decides.
+/// Returns the node indices, highest rank first.
 pub(crate) fn ranks<'a>(key: &str, nodes: impl Iterator<Item = &'a str>) -> Vec<usize> {
     let mut scored: Vec<_> = nodes
         .enumerate()

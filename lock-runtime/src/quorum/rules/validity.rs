@@ -1,14 +1,13 @@
-//! How long a lease lasts. A holder counts from before it sent its first byte, and subtracts the time by which clocks
-//! may differ.
+//! A lease's validity time: the TTL minus an allowance for clock drift, measured from before the request was sent.
 
 use std::time::{Duration, Instant};
 
-/// Is subtracted from a TTL, because clocks run at different speeds, and a node rounds to a millisecond.
+/// The allowance subtracted from a TTL: 1% for differing clock rates, plus 2 ms because nodes round to milliseconds.
 pub(crate) fn drift(ttl: Duration) -> Duration {
     (ttl / 100).saturating_add(Duration::from_millis(2))
 }
 
-/// How long a lease lasts after its request was sent. `None`: the TTL is not longer than the drift.
+/// How long a lease is valid after its request was sent, or `None` if the TTL does not exceed the drift allowance.
 pub(crate) fn usable(ttl: Duration) -> Option<Duration> {
     let usable = ttl.checked_sub(drift(ttl));
     usable.filter(|usable| !usable.is_zero())

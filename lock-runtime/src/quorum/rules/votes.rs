@@ -1,22 +1,22 @@
 //! Counts the votes of the nodes.
 
-/// How many of `nodes` make a majority. All configured nodes count, even if they do not answer.
+/// The quorum size. All configured nodes count, even those that do not respond.
 pub(crate) const fn majority(nodes: usize) -> usize {
     nodes / 2 + 1
 }
 
-/// The answer of one node.
+/// One node's vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ballot<O> {
-    /// We have the lock there.
+    /// The node granted the lock to this client.
     Granted,
-    /// This other owner has it.
+    /// Another owner holds the lock on this node.
     Held(O),
     /// The node has a record of the work, and has not granted the lock.
     Done,
-    /// No client has it. This is the answer to a look, which changes nothing.
+    /// The lock is free on this node. Only a read-only probe returns this.
     Free,
-    /// No usable answer.
+    /// No usable response.
     Failed,
 }
 
@@ -27,15 +27,15 @@ pub(crate) enum Decision {
     Granted,
     /// Another owner has the lock on a majority.
     Busy,
-    /// Enough nodes answered, but no owner has a majority. After a look, this also means that the lock is free.
+    /// Enough nodes responded, but no owner has a majority. A probe of a free lock also has this result.
     Split,
-    /// Too few nodes answered.
+    /// Too few nodes returned a usable response.
     NoQuorum,
     /// The work is done. As a result of [`decide`], it only means that a majority has a record.
     Done,
 }
 
-/// The result, as soon as no missing answer can change it. `None` stands for a missing answer.
+/// Returns the decision as soon as no outstanding vote can change it. A `None` ballot is an outstanding vote.
 pub(crate) fn decide<O: PartialEq>(
     ballots: &(impl ExactSizeIterator<Item = Option<Ballot<O>>> + Clone),
 ) -> Option<Decision> {
@@ -135,7 +135,7 @@ mod tests {
         }
     }
 
-    /// Whatever is still to come, a decision that was made stays.
+    /// A decision is final, regardless of the outstanding votes.
     #[test]
     fn later_votes_never_change_a_decision() {
         const VOTES: [char; 5] = ['?', '+', 'A', 'B', 'x'];
@@ -164,7 +164,7 @@ mod tests {
         assert!(decided > 1_000, "{decided}");
     }
 
-    /// Of a list of nodes, one bit for each: the smallest sets that are a majority of it.
+    /// The minimal majorities of a node list, as bit sets with one bit per node.
     fn majorities(list: u32) -> impl Iterator<Item = u32> {
         let size = |set: u32| usize::try_from(set.count_ones()).unwrap();
         let needed = majority(size(list));
@@ -176,7 +176,7 @@ mod tests {
         majorities(one).all(|mine| majorities(other).all(|theirs| mine & theirs != 0))
     }
 
-    /// What `deploy/runbook.md` says of other lists of nodes, which clients are given one after the other.
+    /// Checks the claims in `deploy/runbook.md` about rolling out a changed node list.
     #[test]
     fn majorities_of_lists_that_differ_by_one_node_more_or_less_always_meet() {
         let first = |nodes: u32| (1 << nodes) - 1;
@@ -188,7 +188,7 @@ mod tests {
             assert_eq!(always_meet(list, first(nodes + 2)), is_even, "{nodes} → +2");
             let last_replaced = first(nodes - 1) | 1 << nodes;
             assert_eq!(always_meet(list, last_replaced), is_even, "{nodes}: one");
-            // However many are replaced, if those take no part any more.
+            // Any number of nodes can be replaced, provided that the old ones no longer vote.
             for gone in 1..nodes {
                 let left = first(nodes - gone);
                 let with_new = left | first(gone) << nodes;
