@@ -1,14 +1,15 @@
-//! One attempt to get all locks of a call. [`wait`](super::wait) repeats it until the call's time is over.
+//! One attempt to acquire all of a call's locks. [`wait`](super::wait) repeats it until the call's deadline.
 //!
-//! 1. **Choose how to ask the nodes.** If other processes are about to ask too, one node goes first, which avoids a split vote.
-//!    A single node cannot prove that a lock is busy, so the last attempt asks all nodes. So does an attempt whose result
-//!    other local callers wait for.
-//! 2. **Choose how to ask for several keys.** The first attempt asks for all keys at once, unless one is known to be contended.
-//!    Otherwise it asks in order. If one key fails, the others are released.
-//! 3. **Ask.** [`Quorum::acquire`](crate::quorum::Quorum::acquire) settles split votes, and repeats a round once after a
-//!    connection reset or a stall of this process.
-//! 4. **Handle a failure.** Work that is already done, or an error about this request alone, ends the call. For a busy lock,
-//!    the attempt finds out when the holder's lease ends. A failure that all nodes have voted on is shared with the local queue.
+//! 1. **Choose how to contact the nodes.** If other processes are about to try too, the request goes to one node first,
+//!    which avoids a split vote. One node cannot prove that a lock is busy, so the final attempt contacts all nodes, as
+//!    does an attempt whose result other local callers are waiting for.
+//! 2. **Choose how to request several keys.** The first attempt requests them in parallel, unless one is known to be
+//!    contended. Otherwise they are requested in order. If one key fails, the others are released.
+//! 3. **Send the requests.** [`Quorum::acquire`](crate::quorum::Quorum::acquire) resolves split votes, and retries a
+//!    round once after a connection reset or a stall of this process.
+//! 4. **Handle a failure.** The call ends if the work is already done or the error is specific to this request. For a
+//!    busy lock, the attempt looks up when the holder's lease expires. If it contacted all nodes at once, it shares the
+//!    failure with the local queue.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,19 +26,20 @@ use crate::node::Remaining;
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, longest_attempt};
 use crate::util::atomic;
 
-/// After a busy call, so many calls ask for the remaining time together with the lock. That saves a busy call its second round
-/// trip, and costs the others one more command.
+/// How many calls request the remaining TTL along with the lock after a call has found its lock busy. This saves a
+/// second round trip if the lock is busy, and costs one extra command otherwise.
 const EXPECT_BUSY: u64 = 64;
 
-/// These requests do not count as attempts, so a call sends few of them at a time.
+/// How many fencing tokens a call raises concurrently. The limit is low because these requests do not count as
+/// attempts.
 const RAISES_AT_A_TIME: usize = 32;
 
 pub(super) struct Locks<'a> {
     caller: WaitingCaller<'a>,
-    /// While a call with several keys pauses, it has only the first ones, or none.
+    /// Between attempts, a call with several keys keeps only a prefix of its turns, possibly none.
     pub(super) turns: PerKey<Turn>,
     is_first: bool,
-    /// Exists if the last attempt expects a busy lock.
+    /// Receives the holder's remaining TTL. Set if the final attempt expects a busy lock.
     remaining: Option<Remaining>,
 }
 
@@ -95,7 +97,7 @@ impl Acquisition for Locks<'_> {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
                 if is_at_once {
-                    // Further retries do not have to take the later keys.
+                    // Make later retries acquire in order, so that they need not lock the remaining keys.
                     acquirer
                         .busy_keys
                         .add(&options.first_key(), acquirer.quorum.runtime.now());
@@ -105,7 +107,7 @@ impl Acquisition for Locks<'_> {
                 }
                 return Err(NotAcquired::Done(record));
             }
-            // This is only about the request of this caller. Others may have another one.
+            // These errors are specific to this request, so they are not shared with the queued callers.
             Err(NotAcquired::Refused(
                 error @ (LockError::InvalidTick { .. }
                 | LockError::Unreadable { .. }
@@ -145,10 +147,11 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Gives up the turns of free keys, so that other callers can have them. It keeps the turn of the busy key if it can, because
-    /// otherwise later callers of all processes would overtake it.
+    /// Gives up the turns for free keys, so that other callers can use them. If possible, the call keeps its turn for
+    /// the busy key, because later callers from any process would otherwise overtake it.
     ///
-    /// Turns are taken in order, so that needs the earlier ones too. Only a call with `remember` keeps those, as two attributes would.
+    /// Turns are taken in key order, so keeping one requires keeping all earlier ones. Only a call with `remember`
+    /// keeps earlier turns, as two stacked attributes would.
     fn keep_position(&mut self, error: &LockError) {
         let is_busy = |turn: &Turn| error.is_busy() && Some(turn.key().as_str()) == error.key();
         let busy = self.turns.iter().position(is_busy);
@@ -162,7 +165,8 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Whether `wait` ended long ago, because this attempt was queued behind many others. Then the call makes no last attempt.
+    /// Whether `wait` expired more than one full attempt ago, as happens when this attempt was queued behind many
+    /// others. The call then skips its final attempt.
     fn is_far_too_late(&self) -> bool {
         let attempt = longest_attempt(self.caller.acquirer.quorum.node_timeout);
         self.caller
@@ -204,7 +208,7 @@ impl<'a> Locks<'a> {
         Ok(grants)
     }
 
-    /// Asks for the keys after those that it has, one after the other.
+    /// Requests the keys that are not yet in `grants`, sequentially.
     pub(super) async fn ask_in_order(
         &self,
         grants: &mut PerKey<Grant>,
@@ -237,7 +241,7 @@ impl<'a> Locks<'a> {
             .await
     }
 
-    /// Finds out when the holder loses the lock, and watches the lock if the call waits for it.
+    /// Looks up when the holder's lease expires, and watches for a release if the call will keep waiting.
     async fn learn_holder(&self, watch: &mut ReleaseWatch, error: &mut LockError, is_last: bool) {
         let quorum = &self.caller.acquirer.quorum;
         let LockError::Busy {
@@ -291,7 +295,7 @@ impl<'a> Locks<'a> {
     }
 }
 
-/// Gives several locks the same fencing token. It is larger than the token of each earlier holder.
+/// Gives several locks the same fencing token, larger than that of any earlier holder.
 async fn share_fence(grants: &mut [Grant]) -> Result<(), LockError> {
     while let Some(largest) = grants.iter().filter_map(Grant::token).max()
         && grants.iter().any(|grant| grant.token() != Some(largest))

@@ -1,7 +1,8 @@
-//! Acquires locks: waits in the queue of this process, asks the nodes, and waits for other processes.
+//! Lock acquisition: a call waits in the local queue, requests its locks from the nodes, and waits while another
+//! process holds them.
 //!
-//! All of it runs in the future of the caller. If that is dropped, the locks that were acquired are released, and the
-//! next caller gets the turn.
+//! All of this runs in the caller's future. Dropping that future releases any locks acquired so far and passes the
+//! [turn](Turn) to the next caller.
 
 mod at_once;
 mod busy_keys;
@@ -43,7 +44,7 @@ pub(crate) use standby::TAKEOVER;
 
 type Grants = PerKey<(Turn, Grant)>;
 
-/// What the calls of a manager share.
+/// The acquisition state shared by all calls of a manager.
 #[derive(Debug)]
 pub(crate) struct Acquirer {
     quorum: Arc<Quorum>,
@@ -51,7 +52,7 @@ pub(crate) struct Acquirer {
     sets: Arc<PermitSets>,
     pub(crate) renewers: Renewers,
     max_ttl: Duration,
-    /// Its nodes never answer, so no call waits for them.
+    /// Whether the manager simulates an outage. Its nodes never respond, so no call waits for them.
     pub(crate) is_unavailable: bool,
     /// How many more calls expect a busy lock, because an earlier one was busy.
     expect_busy: AtomicU64,
@@ -80,7 +81,7 @@ impl Acquirer {
         }
     }
 
-    /// Acquires all locks, or none. `attempts`: counts how often the nodes were asked.
+    /// Acquires all of a call's locks or none, and counts the attempts in `attempts`.
     #[expect(
         clippy::manual_async_fn,
         reason = "an `async fn` would keep the options twice"
@@ -129,7 +130,7 @@ impl Acquirer {
                 let elapsed = self.quorum.runtime.since(started);
                 match error {
                     done @ NotAcquired::Done(_) => done,
-                    // Another call of this process has the turn, and waits for the nodes.
+                    // Report a busy lock: another local call has the turn and is waiting for the nodes.
                     NotAcquired::Refused(
                         LockError::NoQuorum { key, .. } | LockError::Overloaded { key, .. },
                     ) if options.redis_is_optional && has_ended => {
@@ -140,7 +141,7 @@ impl Acquirer {
                 }
             })?;
             if options.redis_is_optional {
-                // The call may wait for its rows for the rest of that time.
+                // The call may spend the rest of `wait` waiting for its database rows.
                 let waited = self.quorum.runtime.since(started);
                 options.wait = options.wait.map(|wait| wait.saturating_sub(waited));
             }
@@ -150,7 +151,7 @@ impl Acquirer {
             if turn.is_some() {
                 lease.inner().replace_turn(turn);
             }
-            // If the runtime is ending, no task can renew the lock.
+            // If the runtime is shutting down, no task can renew the lock.
             match lease.inner().left() {
                 Ok(_) => Ok(lease),
                 Err(end) => Err(lease.inner().unused_error(end).into()),
@@ -158,7 +159,7 @@ impl Acquirer {
         }
     }
 
-    /// Adds how long the call has waited.
+    /// Adds the time spent waiting to the error, and updates the failure counters.
     fn explain(&self, error: LockError, elapsed: Duration) -> LockError {
         let counters = &self.quorum.counters;
         match error.with_elapsed(elapsed) {
@@ -179,7 +180,7 @@ impl Acquirer {
     }
 }
 
-/// A call that asks for its lock.
+/// A call that is acquiring its locks.
 #[derive(Clone, Copy)]
 struct WaitingCaller<'a> {
     acquirer: &'a Acquirer,
@@ -220,7 +221,7 @@ impl WaitingCaller<'_> {
                 }
                 next.into_iter().map(|next| next.turn).collect()
             };
-            // Boxed, because most calls that wait are in the queue, and do not need this state.
+            // Boxed, because most waiting calls are still in the local queue and do not need this state.
             Box::pin(wait::until_held(self, Locks::new(self, turns), attempts)).await
         }
     }
@@ -239,7 +240,8 @@ impl WaitingCaller<'_> {
         }
     }
 
-    /// Waits in the queue of each key, in the same order as all other callers. `turns`: those that the caller has already.
+    /// Waits in each key's queue, in the same order as all other callers. `turns` contains the turns that the caller
+    /// already has.
     async fn wait_for_turns(
         &self,
         mut turns: PerKey<NextTurn>,
@@ -251,7 +253,7 @@ impl WaitingCaller<'_> {
         Ok(turns)
     }
 
-    /// `earlier`: the turns that the caller has for its other keys.
+    /// Waits for the turn for `key`. `earlier` contains the caller's turns for the preceding keys.
     async fn wait_for_turn(
         &self,
         key: &LockKey,
@@ -273,7 +275,8 @@ impl WaitingCaller<'_> {
         Ok(turn)
     }
 
-    /// Waits for the turns of a call with `remember`. A stored result needs no lock, so the call does not wait for a plain holder to get it.
+    /// Waits for the turns of a call with `remember`. Reading a stored result needs no lock, so the call checks for one
+    /// before it queues behind a holder without `remember`.
     async fn turns_unless_stored(&self) -> Result<PerKey<NextTurn>, NotAcquired> {
         let (queue, key) = (&self.acquirer.queue, self.options.first_key());
         let was_hidden = queue.may_hide_result(&key);
@@ -288,7 +291,8 @@ impl WaitingCaller<'_> {
         turns
     }
 
-    /// Asks the nodes once, as another process would. Only a stored result ends the call.
+    /// Makes one attempt that bypasses the local queue, as another process would. Only a stored result ends the call,
+    /// and a granted lock is released again.
     async fn look_for_result(&self) -> Result<(), NotAcquired> {
         let (quorum, options) = (&self.acquirer.quorum, self.options);
         let request = AcquireRequest {

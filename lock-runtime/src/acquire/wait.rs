@@ -1,4 +1,5 @@
-//! The one loop that waits, for locks and for permits. It asks again and again, until the call has its lock or its time is over.
+//! The retry loop shared by locks and semaphores. It repeats attempts until the call has its lock or its deadline has
+//! passed.
 
 use std::future::pending;
 use std::pin::pin;
@@ -12,23 +13,23 @@ use super::release_watch::ReleaseWatch;
 use crate::error::LockError;
 use crate::quorum::NotAcquired;
 
-/// How one attempt has ended, unless it ends the call with an error.
+/// The outcome of an attempt, other than an error that ends the call immediately.
 pub(super) enum Attempted<T> {
     Held(T),
-    /// The call returns this error if its time is over.
+    /// The call returns this error if this was its final attempt.
     Failed(LockError),
-    /// The attempt does not count as the last one.
+    /// Retry immediately. This attempt does not count as the final one.
     Again,
 }
 
-/// Asks the nodes for locks, or for a permit.
+/// Requests locks or a semaphore permit from the nodes.
 pub(super) trait Acquisition {
     type Held;
 
-    /// Waits in the queue of this process, if the last attempt has left it.
+    /// Waits in the local queue again, if the previous attempt gave up a turn.
     async fn queue(&mut self) -> Result<(), NotAcquired>;
 
-    /// Before it returns `Failed`, it tells the watch what to wait for.
+    /// Makes one attempt. Before returning `Failed`, it sets up `watch` with the event to wait for.
     async fn attempt(
         &mut self,
         watch: &mut ReleaseWatch,
@@ -36,13 +37,13 @@ pub(super) trait Acquisition {
         count: &mut u32,
     ) -> Result<Attempted<Self::Held>, NotAcquired>;
 
-    /// Returns if a caller of this process has something for the next attempt.
+    /// Completes when a change in this process, such as a freed permit, makes another attempt worthwhile.
     async fn local_change(&self) {
         pending::<()>().await;
     }
 }
 
-/// `count`: how often the nodes were asked.
+/// Runs the retry loop, and counts the attempts in `count`.
 pub(super) async fn until_held<A: Acquisition>(
     caller: WaitingCaller<'_>,
     mut acquisition: A,
@@ -63,7 +64,8 @@ pub(super) async fn until_held<A: Acquisition>(
     }
 }
 
-/// Yields even if its time is over already. Otherwise, attempts that fail at once would block the thread of the caller.
+/// Waits between attempts. It yields even if the next attempt is already due, because attempts that fail immediately
+/// would otherwise block the caller's thread.
 async fn pause(
     caller: WaitingCaller<'_>,
     acquisition: &impl Acquisition,

@@ -1,10 +1,10 @@
-//! The steps of a call, for the attribute and for the calls by hand. This file has their order, from top to bottom:
+//! The steps of a call, shared by the attribute and the builder API. This file defines their order:
 //!
-//! 1. [Acquire](acquire) the lock. The nodes may answer that the work is done.
-//! 2. Ask the [`Outcome`] whether the work is done.
-//! 3. Run the [body], if needed in a [task].
-//! 4. Let the [`Store`] store a success.
-//! 5. [Report](report) the end, and release the lock.
+//! 1. [Acquire](acquire) the lock. The nodes may instead report that the work is already done.
+//! 2. Check with the [`Outcome`] whether the work is already done.
+//! 3. Run the [body], in a separate [task] if necessary.
+//! 4. Save a successful result in the [`Store`].
+//! 5. [Report](report) how the call ended, and release the lock.
 
 mod acquire;
 mod body;
@@ -45,7 +45,8 @@ pub use builder::remember::{DatabaseRequest, Remember, Remembered, Stop};
 pub use builder::transaction::TransactionRequest;
 pub use failure::{ErrorText, Returned};
 
-/// The result of a body while its lock is released. If it is not `Send`, the compiler names this type.
+/// Holds a body's result while the lock is being released. If the result is not `Send`, the compiler error names this
+/// type.
 #[derive(Debug)]
 pub struct KeptUntilReleased<T>(pub T);
 
@@ -54,17 +55,17 @@ pub struct KeptUntilReleased<T>(pub T);
 #[derive(Debug)]
 pub struct GuardedFuture<F>(pub F);
 
-/// One call of a guarded function. The attribute creates it.
+/// One call of a guarded function, created by the attribute.
 ///
-/// It is declared first in the function, so it is dropped last. However the function ends, body and parameters are
-/// dropped before the lock is released.
+/// The guard is declared first in the function, so it is dropped last. However the function ends, the body and the
+/// parameters are dropped before the lock is released.
 #[derive(Debug)]
 pub struct Guard {
     /// Exists while a cancelled call drops its body. It is the first field, so it is dropped before the lease.
     cancelled: Option<Running>,
     request: LockRequest,
     lease: Option<Guarded>,
-    /// The locks of the functions around a body that runs in a task of its own.
+    /// The leases of the enclosing guarded functions, if the body runs in its own task.
     #[allow(
         clippy::box_collection,
         reason = "each guarded future contains this field, so it is one word"
@@ -73,15 +74,15 @@ pub struct Guard {
     span: CallSpan,
 }
 
-/// It is boxed, so that it is compiled once, in this crate. An `async fn` would be compiled again in every crate with a
-/// guarded function.
+/// A future that is boxed so that it is compiled once, in this crate. An `async fn` would be compiled again in every
+/// crate with a guarded function.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
 
 /// How a body has ended.
 enum Ended {
     Succeeded(Option<Json>),
     Failed,
-    /// A statement of the body may still run, so nothing waits for a rollback.
+    /// A database statement from the body may still be running, so the call does not wait for a rollback.
     Stopped,
 }
 
@@ -98,10 +99,10 @@ impl Guard {
         }
     }
 
-    /// Steps 1 and 2. The body is created after them, so that `on_busy` can use the parameters.
+    /// Steps 1 and 2. The body is created afterwards, so that `on_busy` can use the parameters.
     ///
-    /// The future promises `Send`, so the compiler does not follow its inner types for each caller. That would use up the
-    /// `recursion_limit` of the user's crate.
+    /// The explicit `Send` bound saves the compiler from inspecting the future's inner types for each caller, which
+    /// would exhaust the `recursion_limit` of the user's crate.
     pub fn begin<'a, O: Outcome + 'a, R: Replay>(
         &'a mut self,
         outcome: O,
@@ -133,7 +134,7 @@ impl Guard {
                     return Ok(Begun::Open(open));
                 }
                 Err(NotRun::Error(error)) if error.is_busy() => {
-                    // The lease has what was left of `wait` when the call had its turn.
+                    // With `redis = optional`, the lease has only the rest of `wait`. Add the time already spent.
                     let (whole, left) =
                         (self.request.options.wait, self.lease().inner().options.wait);
                     let before = whole
@@ -148,10 +149,11 @@ impl Guard {
         self.report_start(wait, Some(&not_run));
         if self.lease.is_some() {
             if not_run.is_done() {
-                // The table says that the job is done. The release tells the nodes, so the next call skips without the database.
+                // The database shows the job as done. The release writes a last-run record to the nodes, so the next
+                // call can skip the job without a query.
                 self.record(true, None);
             }
-            // The process of the first call may have died between its commit and the deletion of its mark.
+            // The first call's process may have died between committing and deleting its in-doubt marker.
             Box::pin(self.release(matches!(not_run, NotRun::Stored(_)))).await;
         }
         let replayed = match not_run {
@@ -170,7 +172,7 @@ impl Guard {
         }
     }
 
-    /// Steps 3 to 5 in a task. Dropping the future does not stop it.
+    /// Runs steps 3 to 5 in a task, which continues even if the returned future is dropped.
     pub fn spawn<S: Store, F, V>(
         self,
         store: S,
@@ -189,7 +191,8 @@ impl Guard {
         Box::pin(self.in_task(work, failure))
     }
 
-    /// Steps 3 to 5. Step 4 begins in the poll in which the body has ended, so that no cancellation comes in between.
+    /// Steps 3 to 5. Step 4 starts in the same poll that completes the body, so the call cannot be cancelled between
+    /// the two.
     pub async fn complete<S: Store, F: Future, V: Encode<F::Output>>(
         mut self,
         store: S,
@@ -217,7 +220,7 @@ impl Guard {
             Err(_) => Ended::Stopped,
         };
         let chosen = self.end_safely(store, ended).await?;
-        // If the result of the other run is unreadable, the caller gets the value of its own body instead of an error.
+        // If the other run's stored result is unreadable, return this body's value instead of an error.
         let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));
         Ok(Ran {
             is_fresh: other.is_none(),
@@ -225,8 +228,8 @@ impl Guard {
         })
     }
 
-    /// Neither a hang-up nor the loss of an enclosing lock may interrupt a commit, so that runs in a task. The future promises
-    /// `Send` for the same reason as [`begin`](Self::begin).
+    /// Steps 4 and 5. Neither a client disconnect nor the loss of an enclosing lock may interrupt a commit, so a commit
+    /// runs in a task if there is a tokio runtime. See [`begin`](Self::begin) for why the `Send` bound is explicit.
     fn end_safely<S: Store>(
         self,
         store: S,
@@ -241,7 +244,7 @@ impl Guard {
         }
     }
 
-    /// Steps 4 and 5. Returns the result of another run, if that one is stored.
+    /// Steps 4 and 5. Returns another run's result if it was stored instead of this run's.
     async fn end<S: Store>(
         mut self,
         store: S,
@@ -263,7 +266,7 @@ impl Guard {
         if has_returned {
             self.report_end(is_success, stored.as_ref());
         }
-        // Without a commit, the mark stays until the nodes have confirmed the result.
+        // Without a commit, the in-doubt marker stays until the nodes have confirmed the result.
         let ends_doubt = matches!(stored, Ok(Success::Committed)) && lease.has_asked_for_mark();
         let (chosen, first) = match stored {
             Ok(Success::ForNodes(result)) => (self.record(is_success, result), Ok(None)),
@@ -278,7 +281,7 @@ impl Guard {
         }
     }
 
-    /// Tells the lease what its release has to leave on the nodes.
+    /// Records in the lease what its release must store on the nodes.
     fn record(&self, is_success: bool, result: Option<Content>) -> Option<Chosen> {
         let lease = self.lease().inner();
         let chosen = is_success.then(|| lease.succeed(result));
@@ -293,7 +296,7 @@ impl Guard {
         };
         let marks = deletes_marks.then(|| lease.inner().marks()).flatten();
         let release = pin!(async {
-            // A function that this one has called may still run. Then its end releases the lock.
+            // A nested guarded function may still be running. If so, the lock is released when that function ends.
             if lease.inner().functions.load(Ordering::Acquire) == 1 {
                 lease.finish().await;
             }
@@ -305,12 +308,13 @@ impl Guard {
         }
     }
 
-    /// Steps 1 and 2 for a plain lock or a job. With [`run`](Self::run) and [`finish`](Self::finish), its body stays in place.
+    /// Steps 1 and 2 for a plain lock or a job. Used with [`run`](Self::run) and [`finish`](Self::finish), this lets
+    /// the body run in place.
     pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
         Box::pin(self.acquire_and_find(Nodes, &()).map_ok(drop))
     }
 
-    /// Steps 4 and 5 for such a call.
+    /// Steps 4 and 5 for a plain lock or a job.
     #[must_use]
     pub fn finish(self, is_success: bool) -> Boxed<'static, ()> {
         let ended = if is_success {

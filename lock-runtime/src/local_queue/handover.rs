@@ -1,16 +1,18 @@
-//! What happens to a lock after its function has ended: the next caller in this process gets it, or it is released.
+//! Decides whether a lock is handed to the next local caller or released when its function ends.
 //!
-//! A handover needs no request to the nodes. They see one owner that keeps the lock. So the lock has to be as good as a
-//! new one, and other processes need their turn:
+//! A handover needs no round trip: to the nodes, the same owner keeps the lock. The lock must therefore be as good as a
+//! newly acquired one, and other processes must not starve. All of these conditions must hold:
 //!
-//! | the lock is handed over if | because |
+//! | Condition | Reason |
 //! |---|---|
-//! | it was acquired from the nodes less than [`MAX_AGE`] ago, and was handed over less than [`MAX_HANDOVERS`] times | other processes wait |
-//! | the next caller wants only this lock, with the same TTL | the nodes know one TTL |
-//! | at least 95 % of its usable time is left | the next caller asked for all of it |
-//! | there is a fencing token for the next caller, if it needs one | tokens have to grow |
-//! | it does not have to stay for `hold_at_least` | |
-//! | the last renewal did not fail, and the manager is open | |
+//! | The lock was requested from the nodes less than [`MAX_AGE`] ago | Other processes may be waiting |
+//! | It has had fewer than [`MAX_HANDOVERS`] holders | The same, and the reserved tokens are limited |
+//! | The next caller needs only this lock, with the same TTL | The nodes store one TTL |
+//! | The next caller needs no last-run record or stored result | Those are read from the nodes |
+//! | At least 95% of the lock's usable time is left | The next caller requested all of it |
+//! | A fencing token is left for the next caller, if it needs one | Tokens must increase |
+//! | The lock does not have to be kept for `hold_at_least` | |
+//! | The last renewal did not fail, and the manager is not shutting down | |
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,17 +25,17 @@ use crate::quorum::{Found, Grant, Release};
 
 const MAX_AGE: Duration = Duration::from_millis(50);
 
-/// So many fencing tokens are reserved.
+/// The maximum number of successive holders of one grant, and the number of fencing tokens reserved for them.
 const MAX_HANDOVERS: u32 = 1_000;
 
-/// One twentieth of the usable time may be over.
+/// At most one twentieth of the usable time may have elapsed at a handover.
 const AGED: u32 = 20;
 
-/// If other processes wait, the callers of this process wait for this time after a release. It is longer than the time
-/// for which the other processes wait for the first of them.
+/// How long local callers back off after a release if other processes are waiting. This exceeds the head start that
+/// those processes give to the longest-waiting one.
 const STAND_BACK: Duration = Duration::from_millis(12);
 
-/// How many fencing tokens to reserve, if the next caller needs this.
+/// Returns how many fencing tokens to reserve, given the needs of the next caller in the queue.
 pub(crate) fn tokens(ttl: Duration, next: Option<HandoverNeeds>) -> u64 {
     match next {
         Some(next) if next.alone && next.ttl == ttl => u64::from(MAX_HANDOVERS),
@@ -41,7 +43,7 @@ pub(crate) fn tokens(ttl: Duration, next: Option<HandoverNeeds>) -> u64 {
     }
 }
 
-/// Gives a good lock to the next caller, or releases it. `None`: it was handed over.
+/// Hands the lock to the next caller if it qualifies, and returns `None`. Otherwise releases it.
 pub(crate) fn pass_on(turn: Turn, grant: Grant) -> Option<Release> {
     let now = grant.quorum.runtime.now();
     let (turn, grant) = match &turn.slot {
@@ -69,7 +71,8 @@ pub(super) fn fits(grant: &Grant, needs: &HandoverNeeds, now: Instant) -> bool {
         && (!needs.fenced || has_token())
 }
 
-/// Accepts a lock that was handed over. Returns `None` if its time was over meanwhile.
+/// Accepts a lock that was handed over. Returns `None` if it has run out of time since, or if a fencing token is needed
+/// and none is left.
 pub(crate) fn take_over(mut grant: Grant, needs: HandoverNeeds) -> Option<Grant> {
     grant.handovers += 1;
     grant.keep_until = None;
@@ -81,12 +84,12 @@ pub(crate) fn take_over(mut grant: Grant, needs: HandoverNeeds) -> Option<Grant>
     Some(grant)
 }
 
-/// Releases the lock, and then gives the turn to the next caller, so that the next request arrives after the release.
+/// Releases the lock before passing on the turn, so that the next caller's request arrives after the release.
 pub(crate) fn release(turn: Turn, grant: Grant) -> Release {
     let quorum = Arc::clone(&grant.quorum);
     let release = grant.release();
     if quorum.other_processes.wait_for(turn.key()) {
-        // A set of permits exists only while it is used.
+        // A permit set exists only while it is in use, so keep it alive during the backoff.
         let set = turn.slot.as_ref().map(|slot| Arc::clone(&slot.set));
         let turn = match &set {
             Some(set) => set.stand_back(),

@@ -1,13 +1,14 @@
-//! The callers of one process that want the same lock.
+//! The local queue: a FIFO queue of the callers in this process that need the same lock.
 //!
-//! The first caller gets a [turn](Turn). With it, it may ask the nodes, and hold the lock. The others wait,
-//! and cost the nodes nothing. When the turn is dropped, the next caller gets it. If the lock is still good, the next
-//! caller gets the lock too, without a request to the nodes (see [`handover`]).
+//! The first caller gets the [turn](Turn), which is the right to request the lock from the nodes and to hold it. The
+//! others wait without contacting the nodes. Dropping the turn passes it to the next caller. If the lock qualifies for
+//! a [`handover`], that caller also gets the lock, without a round trip.
 //!
-//! A caller whose time is over gets the latest error of the caller with the turn. If there is none yet, it waits for
-//! it.
+//! A caller is *overdue* if its deadline has passed or it makes only one attempt. It gets `Busy` if the caller with the
+//! turn holds the lock, and otherwise the error of the latest attempt. If there is no error yet, it waits for one
+//! during a grace period.
 //!
-//! A queue exists while a caller has the turn. An unused key leaves nothing behind.
+//! A queue exists only while a caller has the turn, so an unused key leaves nothing behind.
 
 pub(crate) mod handover;
 mod turn;
@@ -39,8 +40,8 @@ use waiters::{Waiter, Waiters};
 #[derive(Debug)]
 pub(crate) struct LocalQueue {
     keys: Mutex<Keys>,
-    /// How long a caller waits for an error after its time is over. The caller with the turn may be a future that is
-    /// never polled.
+    /// How long an overdue caller waits for an error. The limit is needed because the caller with the turn may be a
+    /// future that is never polled.
     grace: Duration,
     startup: Startup,
 }
@@ -48,25 +49,25 @@ pub(crate) struct LocalQueue {
 #[derive(Debug, Default)]
 struct Keys {
     queues: HashMap<LockKey, KeyQueue>,
-    /// The number of the last caller.
+    /// The most recent sequence number. These numbers determine the callers' positions.
     last: u64,
-    /// The callers that a shutdown refuses.
+    /// The origins whose callers are rejected because of a shutdown.
     closed_for: Vec<Origin>,
 }
 
-/// The callers that wait for one lock, in the order in which they came.
+/// The callers waiting for one lock, in arrival order.
 #[derive(Debug, Default)]
 struct KeyQueue {
     waiters: Waiters,
     /// The lease of the caller with the turn.
     lease: Option<Arc<Expiry>>,
-    /// The caller with the turn has `remember`.
+    /// Whether the caller with the turn uses `remember`.
     remembers: bool,
-    /// Why its last attempt failed.
+    /// The error of the latest failed attempt.
     error: Option<LockError>,
-    /// It wants several locks, and waits for its turn for this later one.
+    /// The later key for which the caller with the turn is queued, if it needs several locks.
     waits_for: Option<LockKey>,
-    /// How many callers have had their turn.
+    /// How many times the turn has been passed on.
     turns: u32,
 }
 
@@ -75,9 +76,9 @@ struct KeyQueue {
 pub(crate) struct HandoverNeeds {
     pub(crate) ttl: Duration,
     pub(crate) fenced: bool,
-    /// It needs no other lock at the same time.
+    /// Whether the caller needs only this lock: no other key, and no lookup on the nodes.
     pub(crate) alone: bool,
-    /// Callers that look for the same record share it.
+    /// The last-run record or stored result to look up. Callers with the same lookup share what is found.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
     pub(crate) redis_is_optional: bool,
@@ -89,27 +90,28 @@ impl HandoverNeeds {
     }
 }
 
-/// Until when a caller waits.
+/// How long a caller waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
-    /// It makes one attempt.
+    /// The caller makes a single attempt.
     FirstAttempt,
     Deadline(Instant),
     Forever,
 }
 
-/// It is a caller's turn.
+/// What a caller receives when it reaches the front of the queue.
 #[derive(Debug)]
 pub(crate) struct NextTurn {
-    /// The lock, if it was handed over. It is dropped before the turn, so the next caller asks after the release.
+    /// The lock, if it was handed over. It is dropped before the turn, so the next caller's request follows the
+    /// release.
     pub(crate) grant: Option<Grant>,
     pub(crate) turn: Turn,
 }
 
 impl Keys {
-    /// The error of a caller whose time is over, if it is known.
+    /// Returns the error for an overdue caller, if it is known yet.
     fn error(&self, key: &LockKey, now: Instant) -> Option<LockError> {
-        // Callers take their keys in one order, so this has no circle.
+        // All callers take their keys in the same order, so this chain has no cycle.
         let mut last = key;
         while let Some(later) = self
             .queues
@@ -144,7 +146,7 @@ impl KeyQueue {
         Some(next)
     }
 
-    /// Why the caller with the turn has the lock, or has not got it.
+    /// Returns `Busy` if the caller with the turn holds the lock, and otherwise the error of the latest attempt.
     fn error(&self, key: &LockKey, now: Instant) -> Option<LockError> {
         let left = self.lease.as_ref().map(|lease| lease.remaining(now));
         match left.filter(|left| !left.is_zero()) {
@@ -163,16 +165,17 @@ impl LocalQueue {
         }
     }
 
-    /// The grace begins after the startup, because the caller with the turn waits for the first connections.
+    /// Delays the grace period until after startup, because the caller with the turn waits for the first connections.
     pub(crate) fn after(self, startup: Startup) -> Self {
         Self { startup, ..self }
     }
 
-    /// The turn, if no other caller has it.
+    /// Returns the turn if no other caller has it.
     ///
     /// # Errors
     ///
-    /// The place in the queue, or an error if the caller does not wait.
+    /// Returns the caller's position in the queue if it has to wait. Returns a `LockError` instead if a shutdown
+    /// rejects the caller, or if the caller does not wait and its error is already known.
     pub(crate) fn join(
         self: &Arc<Self>,
         key: &LockKey,
@@ -183,7 +186,7 @@ impl LocalQueue {
         self.join_as(&mut None, key, needs, until, now)
     }
 
-    /// Joins the queue for a caller that may come back. With its number, it is before all callers that came later.
+    /// Like `join`, for a caller that may rejoin. Reusing `number` restores its position ahead of later arrivals.
     pub(crate) fn join_as(
         self: &Arc<Self>,
         number: &mut Option<u64>,
@@ -224,7 +227,8 @@ impl LocalQueue {
         }))
     }
 
-    /// Whether a caller of this process holds the lock or has found it busy, and does not look for a stored result.
+    /// Whether the caller with the turn holds the lock or has failed to acquire it, without checking for a stored
+    /// result.
     pub(crate) fn may_hide_result(&self, key: &LockKey) -> bool {
         let keys = self.keys();
         let queue = keys.queues.get(key);
@@ -233,14 +237,14 @@ impl LocalQueue {
         })
     }
 
-    /// The last error no longer describes the lock.
+    /// Clears the latest error, which no longer describes the lock's state.
     fn forget_error(&self, key: &LockKey) {
         if let Some(queue) = self.keys().queues.get_mut(key) {
             queue.error = None;
         }
     }
 
-    /// These callers get no lock any more.
+    /// Rejects all waiting and future callers from `origin` with `ShuttingDown`.
     pub(crate) fn close(&self, origin: Origin) {
         let mut keys = self.keys();
         if !keys.closed_for.contains(&origin) {
@@ -266,7 +270,7 @@ impl LocalQueue {
     }
 }
 
-/// A place in a queue. Dropping it leaves the queue.
+/// A caller's position in a queue. Dropping it removes the caller from the queue.
 #[derive(Debug)]
 pub(crate) struct QueuePlace {
     queue: Arc<LocalQueue>,
@@ -276,7 +280,7 @@ pub(crate) struct QueuePlace {
 }
 
 impl QueuePlace {
-    /// Waits for the turn, or until the time of the caller is over and its error is known.
+    /// Waits for the turn. An overdue caller fails as soon as its error is known, or when the grace period ends.
     pub(crate) async fn wait(mut self, until: Until) -> Result<NextTurn, NotAcquired> {
         match until {
             Until::Forever => return self.await,
@@ -296,7 +300,7 @@ impl QueuePlace {
                 return turn;
             }
         }
-        // With permits, each caller before this one may succeed. So the grace begins again while the queue moves.
+        // With a semaphore, every caller ahead may succeed, so the grace period restarts while the queue advances.
         loop {
             let before = self.turns();
             match timeout(self.queue.grace, &mut self).await {
@@ -311,7 +315,7 @@ impl QueuePlace {
         Some(self.queue.keys().queues.get(&self.key)?.turns)
     }
 
-    /// The error of a caller whose time is over. If it is not known yet, it is sent later.
+    /// Marks this caller as overdue and returns its error. An error that is not known yet is sent later.
     fn error(&self) -> Option<LockError> {
         let mut keys = self.queue.keys();
         let error = keys.error(&self.key, crate::util::time::now().into_std());
@@ -326,7 +330,7 @@ impl Future for QueuePlace {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let turn = Pin::new(&mut self.turn).poll(context);
-        // The queue always answers.
+        // The queue always sends a response before it drops the sender.
         turn.map(|turn| turn.unwrap_or_else(|_| Err(LockError::shutting_down(&self.key).into())))
     }
 }
@@ -338,7 +342,7 @@ impl Drop for QueuePlace {
         let waiter = queue.and_then(|queue| queue.waiters.remove(self.number));
         drop(keys);
         drop(waiter);
-        // The lock was handed over at this moment.
+        // Pass on a lock that was handed over just as this caller left.
         if let Ok(Ok(NextTurn {
             grant: Some(grant),
             turn,

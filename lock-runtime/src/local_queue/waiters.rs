@@ -1,4 +1,4 @@
-//! The callers that wait for one lock. No step looks at all of them, except a shutdown.
+//! The callers waiting for one lock, indexed so that only a shutdown has to scan all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,17 +14,17 @@ pub(super) struct Waiter {
     pub(super) caller: oneshot::Sender<Result<NextTurn, NotAcquired>>,
 }
 
-/// Callers that get the same answer.
+/// A category of waiters that are handled together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
-    /// Their time is over.
+    /// Callers whose deadline has passed, or that make only one attempt.
     Overdue,
     LookingFor(Lookup),
-    /// They can continue in an outage.
+    /// Callers with `redis = optional`, which can continue during an outage.
     WithoutRedis,
 }
 
-/// Their numbers are in the order in which they came.
+/// The waiters by sequence number, which reflects their arrival order.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     by_number: BTreeMap<u64, Waiter>,

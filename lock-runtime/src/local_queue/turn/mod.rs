@@ -1,4 +1,4 @@
-//! The right to ask the nodes for a lock, and to hold it.
+//! A turn: a local caller's right to request a lock from the nodes and to hold it.
 
 pub(super) mod permit_set;
 
@@ -14,13 +14,13 @@ use crate::node::{Kept, Lookup};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{Grant, NotAcquired};
 
-/// If it is dropped, the next caller gets it.
+/// The turn for one key. Dropping it passes it to the next caller.
 #[derive(Debug)]
 pub(crate) struct Turn {
-    /// `None`: it was passed on.
+    /// `None` if the turn was passed on or represents a permit.
     queue: Option<Arc<LocalQueue>>,
     key: LockKey,
-    /// With `permits`, a holder has this instead of the queue.
+    /// The semaphore permit, which a caller with `permits` has instead of `queue`.
     pub(super) slot: Option<Box<Slot>>,
 }
 
@@ -33,7 +33,7 @@ impl Turn {
         }
     }
 
-    /// Which of the `permits` of the lock this is.
+    /// The index of the semaphore permit, or 0 for a plain lock.
     pub(crate) fn index(&self) -> u16 {
         self.slot.as_ref().map_or(0, |slot| slot.index)
     }
@@ -63,23 +63,23 @@ impl Turn {
         self.with_queue(|queue| queue.waiters.next_needs())
     }
 
-    /// Whether a caller whose time is over waits for the result of an attempt.
+    /// Whether an overdue caller is waiting for the result of an attempt.
     pub(crate) fn needs_answer(&self) -> bool {
         self.with_queue(|queue| queue.waiters.first_of(Group::Overdue).is_some())
     }
 
-    /// Whether a caller with `redis = optional` waits for it.
+    /// Whether a caller with `redis = optional` is waiting for this turn.
     pub(crate) fn delays_optional_call(&self) -> bool {
         self.with_queue(|queue| queue.waiters.first_of(Group::WithoutRedis).is_some())
     }
 
-    /// An attempt has failed. Callers whose time is over get this error.
+    /// Records a failed attempt, and sends its error to the overdue callers.
     pub(crate) fn record_failure(&self, error: &LockError) {
         self.answer(error, |queue| queue.error = Some(error.clone()));
     }
 
-    /// The caller with the turn waits for its turn for a later key, or has got that turn. It asks no node meanwhile, so
-    /// callers whose time is over must not wait for its attempt.
+    /// Records that this caller is queued for a `later` key or, with `None`, that it has received that turn. It
+    /// contacts no node while queued, so overdue callers must not wait for its attempt.
     pub(crate) fn record_wait(&self, later: Option<&LockKey>, now: Instant) {
         self.with_queue(|queue| queue.waits_for = later.cloned());
         let queue = self.queue.as_ref().filter(|_| later.is_some());
@@ -88,7 +88,7 @@ impl Turn {
         }
     }
 
-    /// The caller with the turn has the lock now.
+    /// Records that this caller now holds the lock, and sends `error` to the overdue callers.
     pub(crate) fn record_lease(&self, lease: &Arc<Expiry>, error: &LockError) {
         self.answer(error, |queue| {
             queue.lease = Some(Arc::clone(lease));
@@ -97,7 +97,8 @@ impl Turn {
         });
     }
 
-    /// The work is done. All callers that look for the same record get this one, and ask no node.
+    /// Reports that the work is already done. All waiters with the same `lookup` receive `record` without contacting a
+    /// node.
     pub(crate) fn record_done(&self, lookup: Option<Lookup>, record: &Kept) {
         let waiters = self.with_queue(|queue| {
             queue.error = None;
@@ -119,7 +120,7 @@ impl Turn {
         }
     }
 
-    /// Gives the lock to the next caller, if it fits. Otherwise, both come back.
+    /// Hands the lock to the next caller if it meets that caller's needs. Otherwise returns the turn and the grant.
     pub(super) fn hand_over(
         mut self,
         mut grant: Grant,
@@ -130,7 +131,7 @@ impl Turn {
                 grant: Some(grant),
                 turn: self,
             };
-            // The caller may have left at this moment.
+            // The caller may have just left the queue.
             let Err(Ok(unused)) = waiter.caller.send(Ok(next)) else {
                 return None;
             };
@@ -170,7 +171,7 @@ impl Drop for Turn {
                 grant: None,
                 turn: Self::new(&queue, &self.key),
             };
-            // The caller may have left at this moment. Then the next one gets the turn.
+            // If the caller has just left the queue, the next one gets the turn.
             if let Err(Ok(mut unused)) = waiter.caller.send(Ok(next)) {
                 self.queue = unused.turn.queue.take();
             }

@@ -1,7 +1,10 @@
-//! The callers of one process that want one of the `permits` of a lock.
+//! The local state of a semaphore (`permits`): its waiting callers and the permits that this process holds.
 //!
-//! They queue as other callers do. But the first one leaves the queue when it has a permit, or asks for one of many free ones. A holder then has a
-//! [`Slot`]. When its function ends, it offers its lock to the first caller, under the rules of a [handover](handover).
+//! Callers queue as they do for a lock, but the first one leaves the queue as soon as it has a permit or requests one
+//! of many free ones. It then has a [`Slot`]. When its function ends, it offers the permit to the first waiting caller
+//! under the [handover](handover) rules.
+//!
+//! A *survey* asks the nodes which permits are free.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
@@ -19,7 +22,7 @@ use crate::util::random::random;
 /// See [`PermitSet::has_plenty`].
 const PLENTY: usize = 8;
 
-/// The sets of a manager, by key and number of permits. A set exists while it has a caller or a holder.
+/// A manager's permit sets, by key and number of permits. A set exists while it has a caller or a holder.
 #[derive(Debug, Default)]
 pub(crate) struct PermitSets(Mutex<HashMap<(LockKey, u16), std::sync::Weak<PermitSet>>>);
 
@@ -30,9 +33,9 @@ pub(crate) struct PermitSet {
     permits: u16,
     pub(crate) queue: Arc<LocalQueue>,
     state: Mutex<Holdings>,
-    /// A holder has offered its permit.
+    /// Notified when a local holder offers its permit.
     pub(crate) offered: Notify,
-    /// A holder has released its permit.
+    /// Notified when a local holder releases its permit.
     pub(crate) released: Notify,
 }
 
@@ -40,15 +43,16 @@ pub(crate) struct PermitSet {
 struct Holdings {
     held: BTreeSet<u16>,
     callers: usize,
-    /// At most one for each caller. The lock is first, so it is released before its slot is free.
+    /// The permits offered for handover, at most one per caller. The grant comes first in the tuple, so the lock is
+    /// released before its slot is freed.
     offers: VecDeque<(Grant, Turn)>,
-    /// The nodes had at most one free permit, so a guess would fail.
+    /// The last survey found at most one free permit, so a guess would probably fail.
     is_crowded: bool,
     /// The permits that were free in the last survey, and that no caller has chosen since.
     vacant: Vec<u16>,
 }
 
-/// A permit that this process holds or asks for.
+/// A permit that this process holds or is requesting.
 #[derive(Debug)]
 pub(in crate::local_queue) struct Slot {
     pub(in crate::local_queue) set: Arc<PermitSet>,
@@ -56,12 +60,12 @@ pub(in crate::local_queue) struct Slot {
     pub(in crate::local_queue) is_held: bool,
 }
 
-/// Counts a caller until it is dropped.
+/// Counts as one of the set's callers until it is dropped.
 #[derive(Debug)]
 pub(crate) struct CountedCaller(pub(crate) Arc<PermitSet>);
 
 impl PermitSets {
-    /// `queue` creates the queue of a new set.
+    /// Registers a caller with its permit set. If the set is new, `queue` creates its queue.
     pub(crate) fn enter(
         self: &Arc<Self>,
         key: &LockKey,
@@ -89,11 +93,12 @@ impl PermitSets {
 }
 
 impl PermitSet {
-    /// Reserves a permit that is probably free. `None`: a survey is better, for example because it serves further callers too.
+    /// Reserves a permit that is probably free. Returns `None` if a survey is the better choice, for example because
+    /// later callers can use it too.
     pub(crate) fn guess(self: &Arc<Self>, others_wait: bool) -> Option<Turn> {
         let mut state = self.state.locked();
         if state.vacant.is_empty() {
-            // The first request is a guess, because only that can give new nodes their vote.
+            // The first request is a guess, because a survey cannot admit new nodes to the quorum.
             if state.is_crowded || others_wait && !state.held.is_empty() {
                 return None;
             }
@@ -131,14 +136,14 @@ impl PermitSet {
         self.state.locked().vacant.len() >= PLENTY
     }
 
-    /// The last survey was wrong, or has failed.
+    /// Discards the last survey, because it was wrong or failed.
     pub(crate) fn forget_survey(&self) {
         let mut state = self.state.locked();
         state.is_crowded = false;
         state.vacant.clear();
     }
 
-    /// The nodes have granted this permit.
+    /// Marks a permit as held after the nodes have granted it.
     pub(crate) fn hold(&self, mut permit: Turn) -> Turn {
         if let Some(slot) = &mut permit.slot {
             slot.is_held = true;
@@ -151,7 +156,7 @@ impl PermitSet {
         self.queue.forget_error(&self.key);
     }
 
-    /// Keeps the lock for a caller. If there is none, both come back.
+    /// Keeps the permit for a waiting caller. Returns the permit and its grant if no caller needs another offer.
     pub(in crate::local_queue) fn offer(
         &self,
         permit: Turn,
@@ -168,7 +173,7 @@ impl PermitSet {
         None
     }
 
-    /// Takes the first offer that fits, and releases those before it.
+    /// Takes the first offer that qualifies for a handover, and releases those before it.
     pub(crate) fn take_offer(&self, needs: HandoverNeeds, now: Instant) -> Option<(Turn, Grant)> {
         loop {
             let (grant, permit) = self.state.locked().offers.pop_front()?;
@@ -181,7 +186,8 @@ impl PermitSet {
         }
     }
 
-    /// Keeps new callers from asking the nodes. `None`: a caller asks already, and has its place among the other processes.
+    /// Takes the turn to keep new callers from contacting the nodes. Returns `None` if a caller already has the turn,
+    /// and with it a position among the waiting processes.
     pub(in crate::local_queue) fn stand_back(&self) -> Option<Turn> {
         let needs = HandoverNeeds {
             redis_is_optional: false,
@@ -205,7 +211,7 @@ impl Holdings {
     }
 }
 
-/// A random number, so that processes rarely choose the same permit.
+/// Returns a random index below `count`, so that processes rarely choose the same permit.
 fn below(count: usize) -> Option<usize> {
     (random().unwrap_or(0) as usize).checked_rem(count)
 }
