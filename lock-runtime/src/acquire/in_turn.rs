@@ -79,7 +79,7 @@ impl WaitingCaller<'_> {
             let grants = self.acquire(attempts).await?;
             // Nothing renews the lock meanwhile, so it keeps most of its time.
             let limit = KEEPS_LOCK.min(self.options.ttl / 3);
-            if let Ok(turn) = timeout(limit, shared.turns().wait(true)).await {
+            if let Ok(turn) = timeout(limit, shared.gate().wait(true)).await {
                 break (grants, turn);
             }
             for (in_queue, grant) in grants {
@@ -100,17 +100,17 @@ impl WaitingCaller<'_> {
         has_lock: bool,
     ) -> Result<TransactionSlot, LockError> {
         let options = self.options;
-        let (turns, patience, outer) = (shared.turns(), options.patience(), shared.options.name);
+        let (gate, patience, outer) = (shared.gate(), options.patience(), shared.options.name);
         let refused = pin!(self.acquirer.quorum.lifecycle.refuses(options.origin));
-        let waiting = pin!(turns.wait(has_lock));
+        let waiting = pin!(gate.wait(has_lock));
         let mut waiting = select(waiting, refused);
         let mut stalled = Duration::ZERO;
         while stalled < patience {
-            let (before, step) = (turns.taken(), LONG.min(patience.saturating_sub(stalled)));
+            let (before, step) = (gate.taken(), LONG.min(patience.saturating_sub(stalled)));
             match timeout(step, &mut waiting).await {
                 Ok(Either::Left((turn, _))) => return Ok(turn),
                 Ok(Either::Right(_)) => return Err(LockError::shutting_down(&options.first_key())),
-                Err(_) if turns.taken() == before => stalled += step,
+                Err(_) if gate.taken() == before => stalled += step,
                 Err(_) => stalled = Duration::ZERO,
             }
             if step == LONG

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout_at;
 
-use crate::local_queue::{NextTurn, QueuePlace, Until};
+use crate::local_queue::{NextTurn, QueuePosition, Until};
 use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
 use crate::runtime::Runtime;
@@ -47,7 +47,7 @@ pub(super) fn logged<F: Future>(
 
 /// Waits for the turn in the local queue, and wakes the call when that wait becomes long.
 pub(super) fn turn(
-    mut position: QueuePlace,
+    mut position: QueuePosition,
     options: &LockOptions,
     until: Until,
     now: Instant,

@@ -22,7 +22,7 @@ use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, Long, Table};
 
 /// Ends the search on a server whose cursor never ends.
-const MAX_SCAN: Duration = Duration::from_secs(600);
+const MAX_SCAN_TIME: Duration = Duration::from_secs(600);
 
 /// How many locks are inspected at once.
 const AT_A_TIME: usize = 32;
@@ -95,7 +95,7 @@ pub(crate) async fn list(
 
 async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listing {
     quorum.startup.over().await;
-    let deadline = Deadline::within(MAX_SCAN);
+    let deadline = Deadline::within(MAX_SCAN_TIME);
     let scans = quorum
         .nodes()
         .iter()

@@ -26,7 +26,7 @@ pub(super) struct Nesting {
     commits: AtomicUsize,
     /// It is counted in `commits` of the locks around it.
     is_committing: AtomicBool,
-    turns: OnceLock<Arc<TransactionGate>>,
+    gate: OnceLock<Arc<TransactionGate>>,
 }
 
 impl Nesting {
@@ -121,7 +121,7 @@ impl LeaseInner {
     }
 
     /// The turns of the transactions inside its function.
-    pub(crate) fn turns(&self) -> &Arc<TransactionGate> {
-        self.nesting.turns.get_or_init(Arc::default)
+    pub(crate) fn gate(&self) -> &Arc<TransactionGate> {
+        self.nesting.gate.get_or_init(Arc::default)
     }
 }

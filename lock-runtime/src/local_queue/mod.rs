@@ -182,7 +182,7 @@ impl LocalQueue {
         needs: HandoverNeeds,
         until: Until,
         now: Instant,
-    ) -> Result<Turn, Result<QueuePlace, LockError>> {
+    ) -> Result<Turn, Result<QueuePosition, LockError>> {
         self.join_as(&mut None, key, needs, until, now)
     }
 
@@ -194,7 +194,7 @@ impl LocalQueue {
         needs: HandoverNeeds,
         until: Until,
         now: Instant,
-    ) -> Result<Turn, Result<QueuePlace, LockError>> {
+    ) -> Result<Turn, Result<QueuePosition, LockError>> {
         let mut keys = self.keys();
         if keys.closed_for.contains(&needs.origin) {
             return Err(Err(LockError::shutting_down(key)));
@@ -219,7 +219,7 @@ impl LocalQueue {
         if needs_answer {
             queue.waiters.set_overdue(number);
         }
-        Err(Ok(QueuePlace {
+        Err(Ok(QueuePosition {
             queue: Arc::clone(self),
             key: key.clone(),
             number,
@@ -272,14 +272,14 @@ impl LocalQueue {
 
 /// A caller's position in a queue. Dropping it removes the caller from the queue.
 #[derive(Debug)]
-pub(crate) struct QueuePlace {
+pub(crate) struct QueuePosition {
     queue: Arc<LocalQueue>,
     key: LockKey,
     number: u64,
     turn: oneshot::Receiver<Result<NextTurn, NotAcquired>>,
 }
 
-impl QueuePlace {
+impl QueuePosition {
     /// Waits for the turn. An overdue caller fails as soon as its error is known, or when the grace period ends.
     pub(crate) async fn wait(mut self, until: Until) -> Result<NextTurn, NotAcquired> {
         match until {
@@ -325,7 +325,7 @@ impl QueuePlace {
     }
 }
 
-impl Future for QueuePlace {
+impl Future for QueuePosition {
     type Output = Result<NextTurn, NotAcquired>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -335,7 +335,7 @@ impl Future for QueuePlace {
     }
 }
 
-impl Drop for QueuePlace {
+impl Drop for QueuePosition {
     fn drop(&mut self) {
         let mut keys = self.queue.keys();
         let queue = keys.queues.get_mut(&self.key);

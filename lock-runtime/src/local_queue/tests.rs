@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::advance;
 
-use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePlace, Turn, Until};
+use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePosition, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, KeptResult, Lookup, ResultLookup};
@@ -42,7 +42,7 @@ impl Site {
         }
     }
 
-    fn join(&self, until: Until) -> Result<Turn, Result<QueuePlace, LockError>> {
+    fn join(&self, until: Until) -> Result<Turn, Result<QueuePosition, LockError>> {
         let now = time::now().into_std();
         self.queue.join(&self.key, NEEDS, until, now)
     }
@@ -51,7 +51,7 @@ impl Site {
         self.join(Until::Forever).expect("the queue is empty")
     }
 
-    fn place(&self, until: Until) -> QueuePlace {
+    fn place(&self, until: Until) -> QueuePosition {
         let place = self.join(until).expect_err("another caller has the turn");
         place.expect("the caller waits")
     }
@@ -81,7 +81,7 @@ fn poll<T>(future: &mut (impl Future<Output = T> + Unpin)) -> Option<T> {
     future.now_or_never()
 }
 
-fn permit_of(place: &mut QueuePlace) -> Turn {
+fn permit_of(place: &mut QueuePosition) -> Turn {
     let turn = poll(place).expect("its turn").expect("a turn");
     turn.turn
 }

@@ -6,22 +6,28 @@
 //!
 //! 1. **Draw a random owner token**: [`Tokens::fresh`] in `../token.rs`.
 //! 2. **Send `SET key token NX PX ttl` to all nodes**: [`acquire::round::Round::ask`] in `acquire/round.rs`.
+//!    `../node/redis/commands/mod.rs` builds the command, or uses a script for fencing tokens, jobs, results and Redis 6.
 //! 3. **Count a majority**: [`rules::votes::decide`] in `rules/votes.rs`.
 //! 4. **Subtract the elapsed time and the clock drift** from the TTL: [`rules::validity::deadline`] in
 //!    `rules/validity.rs`.
+//!    [`Grant::check_time`] in `acquire/round.rs` rejects a majority that came too late.
 //! 5. **Renew the lock** while the body runs: [`crate::lease::Renewers`] in `../lease/renewer.rs`, with
-//!    `../node/redis/scripts/renew.lua`.
+//!    `../node/redis/scripts/renew.lua`. `renewal.rs` counts the votes.
 //! 6. **Compare the token and delete the key**: [`Release`] in `release/mod.rs`, with
 //!    `../node/redis/scripts/release.lua`.
+//!    Newer servers use `DELEX` or `DELIFEQ` instead.
 //!
 //! The attribute expands (`lock-macros/src/expand.rs`) into calls of [`crate::call::Guard`], which lead here. The model
 //! checker in `tests/model` compiles the real [`rules`] for votes, validity, fencing tokens and jobs.
 //!
-//! This implementation differs from the published algorithm in three ways:
+//! This implementation differs from the published algorithm in these ways:
 //!
 //! - A round ends as soon as no outstanding vote can change its result.
 //! - Clients break the tie after a split vote, instead of all retrying (`acquire/contention.rs`).
 //! - A release follows its request on the same connection, even if the caller was cancelled ([`Grant`]).
+//! - A restarted node has no vote for `max_ttl` (`../node/redis/restart_guard.rs`), unless all are new (`startup.rs`).
+//! - A lock can carry a fencing token (`fencing.rs`).
+//! - The next caller in the same process can take over a recent lock without a round (`../local_queue/handover.rs`).
 
 mod acquire;
 mod capacity;

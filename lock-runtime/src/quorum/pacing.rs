@@ -4,7 +4,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Origin;
 
-const MAX_ATTEMPTS: usize = 256;
+const MAX_IN_FLIGHT: usize = 256;
 
 /// The bytes of large results that each node is asked for at a time. A link with 1 MB/s carries them within the default
 /// `node_timeout`. A larger result is read alone.
@@ -14,20 +14,20 @@ const MAX_BYTES: u32 = 256 * 1024;
 /// Work that has begun has places of its own, so it never waits behind new calls.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    new: Places,
-    running: Places,
+    new: Permits,
+    running: Permits,
 }
 
 #[derive(Debug)]
-struct Places {
+struct Permits {
     attempts: Semaphore,
     bytes: Semaphore,
 }
 
-impl Default for Places {
+impl Default for Permits {
     fn default() -> Self {
         Self {
-            attempts: Semaphore::new(MAX_ATTEMPTS),
+            attempts: Semaphore::new(MAX_IN_FLIGHT),
             bytes: Semaphore::new(MAX_BYTES as usize),
         }
     }
@@ -52,7 +52,7 @@ impl Pacing {
         }
     }
 
-    fn of(&self, origin: Origin) -> &Places {
+    fn of(&self, origin: Origin) -> &Permits {
         match origin {
             Origin::New => &self.new,
             Origin::Running => &self.running,

@@ -40,7 +40,8 @@ impl Quorum {
                 decision = round.decide().await;
             }
             let is_split = decision == Decision::Split && request.large_result().is_none();
-            if !(is_split || std::mem::take(&mut may_repeat) && round.was_interrupted(decision)) {
+            let repeats = !is_split && may_repeat && round.was_interrupted(decision);
+            if !is_split && !repeats {
                 // 4. Return the lock if it has a majority and is still valid. Most calls end here.
                 return round.conclude(decision).await;
             }
@@ -49,6 +50,7 @@ impl Quorum {
                 return Box::pin(contention::settle(round)).await;
             }
             // A connection was reset, or this process stalled. Release this token, and try once more.
+            may_repeat = false;
             Box::pin(round.withdraw(decision)).await?;
             #[cfg(test)]
             self.second_attempts.add();

@@ -55,12 +55,12 @@ impl Round {
 
     /// Requests the lock from the chosen nodes that have not granted it.
     pub(in crate::quorum) fn ask(&self, chosen: impl Fn(usize) -> bool) {
-        self.request(self.request.lookup, |node, reply| {
+        self.acquire(self.request.lookup, |node, reply| {
             chosen(node) && !matches!(reply, Some(Ok(Answer::Granted { .. })))
         });
     }
 
-    pub(in crate::quorum) fn request(
+    pub(in crate::quorum) fn acquire(
         &self,
         lookup: Option<Lookup>,
         chosen: impl Fn(usize, &Reply) -> bool,
@@ -222,7 +222,7 @@ impl Round {
     pub(in crate::quorum) fn begin_again(&mut self, lookup: Lookup) {
         self.replies = inbox(&self.grant.quorum);
         self.is_unsure.store(true, Ordering::Relaxed);
-        self.request(Some(lookup), |_, _| true);
+        self.acquire(Some(lookup), |_, _| true);
     }
 
     /// Whether this node reported the work as done.

@@ -47,10 +47,10 @@ impl Round {
                 Duration::ZERO,
             )))),
         };
-        let request = NodeCommand::new(&owner, action, quorum.deadline());
+        let command = NodeCommand::new(&owner, action, quorum.deadline());
         let needs_all: Count = |_| false;
         let inbox = Inbox::new(quorum.nodes.len(), needs_all);
-        inbox.send(&quorum.nodes, &request, |node, _| outdated[node]);
+        inbox.send(&quorum.nodes, &command, |node, _| outdated[node]);
         inbox.all().await;
         self.ask(|node| outdated[node]);
         true
@@ -67,7 +67,7 @@ impl Round {
         if !self.read(may_settle) {
             return decision;
         }
-        self.request(
+        self.acquire(
             Some(Lookup::Result(ResultLookup::IgnoreResult)),
             |_, reply| matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full))),
         );
