@@ -21,8 +21,8 @@ pub(super) struct Crowd {
     /// Stays set for the rest of the call, because each release empties the list of waiters.
     pub(super) is_crowded: bool,
     next_registration: Option<Instant>,
-    /// Doubles with each registration, because waiters that arrived in one burst all seem close to the front.
-    min_interval: Duration,
+    /// When the caller first had to poll.
+    since: Option<Instant>,
     /// The last holder, and when it was first seen.
     holder: Option<(LockOwner, Instant)>,
     may_be_stale: bool,
@@ -46,9 +46,12 @@ impl Crowd {
         let since = same.map_or(now, |(_, since)| since);
         self.may_be_stale = now - since >= MAY_BE_STALE;
         self.holder = owner.map(|owner| (owner.clone(), since));
-        self.min_interval = (self.min_interval * 2).clamp(INTERVAL.0, INTERVAL.1);
-        // In a steady queue, the front advances as fast as time passes.
-        self.next_registration = now.checked_add(lag.clamp(self.min_interval, INTERVAL.1));
+        // In a steady queue, the front advances as fast as time passes. After a burst, all waiters seem close to it, so
+        // they also back off by a fraction of their wait. That fraction bounds how far they fall behind their turn.
+        let waited = now - *self.since.get_or_insert(now);
+        let backoff = waited / if ahead < Position::LISTED { 8 } else { 2 };
+        let interval = backoff.max(lag).clamp(INTERVAL.0, INTERVAL.1);
+        self.next_registration = now.checked_add(interval);
     }
 
     /// Until when the caller only polls. `None`: it registers after its next attempt.
@@ -59,5 +62,31 @@ impl Crowd {
     /// Whether the next attempt should stop at the first node if the lock is busy there.
     pub(super) fn polls_one_node(&self) -> bool {
         self.polls_until().is_some() && !self.may_be_stale
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiter_in_a_burst_sleeps_for_a_fraction_of_its_wait() {
+        let (mut crowd, started) = (Crowd::default(), Instant::now());
+        for (ahead, fraction) in [[(Position::LISTED, 2); 10], [(Position::FRONT, 8); 10]].concat()
+        {
+            let position = Position {
+                ahead,
+                lag: Duration::ZERO,
+            };
+            crowd.update(Some(&Watched {
+                holder: None,
+                position,
+                watch: None,
+            }));
+            let next = crowd.polls_until().expect("it is behind the front");
+            assert!(next - Instant::now() <= INTERVAL.0.max(started.elapsed() / fraction));
+            tokio::time::sleep_until(next).await;
+        }
+        assert!(started.elapsed() > INTERVAL.1, "it does not back off");
     }
 }

@@ -79,9 +79,9 @@ async fn a_change_wakes_only_the_oldest_waiters() {
             set(server, "k", "another client");
         }
         let watches = (calls(server, "client|caching") + calls(server, "client")) / tracked_reads;
-        // Eight waiters react to each change and poll eight times a second. The others back off within ten registrations.
+        // Eight waiters react to each change and poll eight times a second. The others back off within 15 registrations.
         let seconds = started.elapsed().as_secs() + 1;
-        let limit = 8 * (CHANGES + 8 * seconds) + REPLICAS * (10 + seconds);
+        let limit = 8 * (CHANGES + 8 * seconds) + REPLICAS * (15 + seconds);
         assert!((1..=limit).contains(&watches), "{watches} of {limit}");
         free(server);
         for call in waiting.join_all().await {
