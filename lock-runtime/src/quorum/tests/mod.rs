@@ -127,7 +127,7 @@ fn rival() -> Answer {
     Answer::Held(LockOwner((*b"a rival").into()))
 }
 
-fn request(key: &LockKey) -> AcquireRequest {
+fn plain_lock(key: &LockKey) -> AcquireRequest {
     AcquireRequest::new(key, TTL)
 }
 
@@ -135,7 +135,7 @@ fn request(key: &LockKey) -> AcquireRequest {
 #[tokio::test]
 async fn a_slow_node_is_released_too() {
     let (nodes, quorum) = three();
-    let request = request(&"k".into());
+    let request = plain_lock(&"k".into());
     let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
     assert!(futures_util::poll!(&mut acquiring).is_pending());
     for node in &nodes[..2] {
@@ -153,7 +153,7 @@ async fn a_slow_node_is_released_too() {
 async fn an_attempt_that_is_dropped_releases_all_nodes() {
     let (nodes, quorum) = three();
     {
-        let request = request(&"k".into());
+        let request = plain_lock(&"k".into());
         let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
         assert!(futures_util::poll!(&mut acquiring).is_pending());
         nodes[0].answer(Answer::granted(0));
@@ -168,7 +168,7 @@ async fn an_attempt_that_is_dropped_releases_all_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_node_gets_no_second_request_before_it_has_answered() {
     let (nodes, quorum) = three();
-    let round = Round::new(&quorum, &request(&"k".into())).expect("a token");
+    let round = Round::new(&quorum, &plain_lock(&"k".into())).expect("a token");
     round.ask(|_| true);
     {
         let mut deciding = std::pin::pin!(round.decide());

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::{Fences, Quorum, Strategy, longest_attempt};
-use super::wanted;
+use super::plain_lock;
 use crate::key::LockKey;
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
@@ -119,7 +119,7 @@ async fn storm(nodes: usize, clients: usize, rounds: usize, with_crash: bool) ->
         let key = LockKey::from(name);
         let asked = clients.iter().map(async |client| {
             client
-                .acquire(&wanted(&key), Strategy::AllAtOnce)
+                .acquire(&plain_lock(&key), Strategy::AllAtOnce)
                 .await
                 .ok()
         });
@@ -160,7 +160,7 @@ async fn an_attempt_ends_in_time_even_if_a_node_is_silent_and_another_has_a_stal
             let client = client(&nodes, Some(silent));
             let asked = Instant::now();
             let taken = client
-                .acquire(&wanted(&key.into()), Strategy::AllAtOnce)
+                .acquire(&plain_lock(&key.into()), Strategy::AllAtOnce)
                 .await;
             let error = taken.expect_err("too few nodes are free");
             let error = error.into_error(&"k".into());

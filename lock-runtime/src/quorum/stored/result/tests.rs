@@ -9,7 +9,7 @@ use tokio::time::advance;
 use super::*;
 use crate::node::Answer;
 use crate::node::{Content, Kind, MemoryNode, Node, ReplyTo};
-use crate::quorum::Round;
+use crate::quorum::acquire::round::Round;
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::{Fences, Strategy};
 use crate::runtime::Runtime;
