@@ -103,17 +103,18 @@ fn work_that_is_lost() {
 }
 
 #[test]
-fn a_job_that_starves_the_next_one() {
+fn a_job_that_overtakes_another_in_a_short_outage() {
     let down = error_of(DATABASE_DOWN, |it| {
         matches!(it, LockError::DatabaseDown { .. })
     });
     assert_caught(
         "Kind: cron; Store: transaction; Around: repeat + second job",
-        Starves,
+        Overtakes,
         |it| {
-            it.events.retain(|(name, _)| *name != SECOND_JOB);
+            let (_, second) = it.events.iter().find(|it| it.0 == SECOND_JOB).unwrap();
             skip(&mut it.calls[0], down);
             it.calls.insert(0, it.calls[0].clone());
+            it.calls[1].span.from = second.from + 1;
         },
     );
 }

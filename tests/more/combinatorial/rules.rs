@@ -16,7 +16,7 @@ pub(super) enum Broken {
     RunsAgain,
     NeverDone,
     FailsWithoutFault,
-    Starves,
+    Overtakes,
     DoesNotEnd,
     Overlaps,
     RunsWithoutLock,
@@ -170,10 +170,15 @@ fn not_lost(story: &Story, calls: &[&Call]) -> impl Iterator<Item = Broken> + us
             && matches!(it.error(), Some(LockError::DatabaseDown { .. }))
     };
     let outages: Vec<_> = calls.iter().filter(is_down).collect();
-    let starves = case.has(Choice::Around, "second job")
+    // These outages end within the grace period, so only a busy lock lets the second job go first.
+    // `transactions::outage` and `transactions::repeat` test that a long outage starves no job.
+    let overtakes = !calls
+        .iter()
+        .filter_map(|it| it.error())
+        .any(LockError::is_busy)
         && outages.windows(2).any(|two| {
             two[0].round == two[1].round
-                && !story.happened_within(SECOND_JOB, two[0].span.from, two[1].span.from)
+                && story.happened_within(SECOND_JOB, two[0].span.from, two[1].span.from)
         });
     those([
         (
@@ -188,7 +193,7 @@ fn not_lost(story: &Story, calls: &[&Call]) -> impl Iterator<Item = Broken> + us
             is_plain && calls.iter().any(has_failed),
             Broken::FailsWithoutFault,
         ),
-        (starves, Broken::Starves),
+        (overtakes, Broken::Overtakes),
     ])
 }
 
