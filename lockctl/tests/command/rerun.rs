@@ -78,6 +78,7 @@ fn each_command_of_the_runbook_works_without_a_prefix() {
         .iter()
         .map(|rest| rest.split(['`', '\n']).next().unwrap())
     {
+        let command = command.replace("sleep 7200", "sleep 0");
         let output = site
             .shell(&format!("LOCK_PREFIX= {command}"))
             .output()

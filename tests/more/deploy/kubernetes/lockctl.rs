@@ -71,7 +71,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
 
-    let runbook = read(&repository("deploy/runbook.md"));
+    let runbook = read(&repository("deploy/runbook.md")).replace("sleep 7200", "echo paused");
     let lines = runbook.split("kubectl -n shop exec ").skip(1);
     let lines = lines.filter_map(|rest| rest.split(['\n', '`', '#']).next());
     let mut lines: BTreeSet<_> = lines.map(str::trim).collect();
@@ -87,6 +87,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("lockctl release", "taken from its holder"),
         ("invoices --yes", "runs again"),
         ("invoices --now", "within a minute"),
+        ("lockctl run", "paused"),
         ("inspect checkout", "stored result:"),
         ("clear-result", "runs again"),
     ] {
