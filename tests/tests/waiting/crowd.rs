@@ -184,13 +184,18 @@ async fn the_only_waiter_for_a_permit_watches_a_majority() {
     let fleet = Fleet::start(3);
     let locks = fleet.patient_manager().await;
     occupy(&fleet);
+    for server in fleet.servers() {
+        server.reset_command_stats();
+    }
     tokio::spawn(locks.lock("k").permits(2).wait_forever().acquire());
-    // Each survey reads both permits. Only the first one, before the call knows that it has to wait, tracks neither.
-    eventually(DEADLINE, "no node is left out of a survey", || {
-        let mut reads: Vec<_> = fleet.servers().iter().map(|it| calls(it, "pttl")).collect();
-        reads.sort_unstable();
-        // The first node also gets one read with each registration.
-        reads[0] > 2 && reads[2] == reads[0] + (reads[0] - 2) / 2
+    // A survey ends with a majority, so it may leave out any one node. The first node also counts the registrations.
+    eventually(DEADLINE, "a second node keeps up with the first", || {
+        // Each change wakes the waiter for another survey.
+        occupy(&fleet);
+        let watches = |server| calls(server, "client|caching") + calls(server, "client");
+        let mut watches: Vec<_> = fleet.servers().iter().map(watches).collect();
+        watches.sort_unstable();
+        watches[2] >= 60 && watches[1] > watches[2] / 2
     })
     .await;
 }
