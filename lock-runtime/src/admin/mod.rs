@@ -126,6 +126,8 @@ pub(crate) async fn clear(
     max_ttl: Duration,
 ) -> Result<(), LockError> {
     check_key(quorum, &key)?;
+    // The task needs a fencing token, and can only extrapolate from the last reading of a user's clock.
+    quorum.wall_clock.now();
     let task_quorum = Arc::clone(quorum);
     let cleared = key.clone();
     let work = async move {

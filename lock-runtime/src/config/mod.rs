@@ -8,6 +8,7 @@ mod mistakes;
 mod node_spec;
 mod node_url;
 mod tls;
+mod user_clock;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -155,9 +156,9 @@ impl LockManagerBuilder {
     /// Sets the clock used for fencing tokens and `cron` due times.
     ///
     /// The default is the system clock, except that due times follow tokio's clock if all nodes are
-    /// [in memory](memory).
+    /// [in memory](memory). The thread that renews locks never calls `now`, and extrapolates from its last result.
     pub fn wall_clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
-        self.fences.clock = Arc::new(now);
+        self.fences.clock = Arc::new(user_clock::off_renewing_thread(now));
         self.wall_clock = Some(WallClock::Given(Arc::clone(&self.fences.clock)));
         self
     }

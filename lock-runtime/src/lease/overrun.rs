@@ -27,7 +27,7 @@ impl LeaseInner {
         let name = self.options.name;
         let wall_clock = self.quorum.wall_clock.clone();
         report(move || {
-            // The clock may be the user's closure, which must not run on the renewing thread.
+            // Read the clock here, because the renewing thread only gets an estimate of a user's clock.
             let is_overdue = next_due.is_none_or(|due| wall_clock.now() > due);
             if is_overdue && let Some(left_out) = STUCK_LINES.may_log(name, "own run") {
                 tracing::warn!(

@@ -32,9 +32,14 @@ pub(crate) fn queue_reports_on_this_thread() {
     QUEUES_REPORTS.set(true);
 }
 
+/// Whether the current thread renews locks, and so must not run users' code. Only such a thread queues its reports.
+pub(crate) fn is_renewing_thread() -> bool {
+    QUEUES_REPORTS.try_with(Cell::get).unwrap_or(false)
+}
+
 /// Runs a closure that logs a line or records a metric, or queues it if the current thread must not block.
 pub(crate) fn report(report: impl FnOnce() + Send + 'static) {
-    if QUEUES_REPORTS.try_with(Cell::get).unwrap_or(false) {
+    if is_renewing_thread() {
         REPORTS.push(Box::new(report));
     } else {
         report();

@@ -20,7 +20,7 @@ pub(crate) use labels::{
     AcquisitionOutcome, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
     ResultOutcome, TransactionOutcome,
 };
-pub(crate) use log_thread::{queue_reports_on_this_thread, report};
+pub(crate) use log_thread::{is_renewing_thread, queue_reports_on_this_thread, report};
 pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES, STUCK_LINES};
 pub(crate) use metrics::{
     CallMetrics, Meters, NodeMeter, WaitingCall, count_attempt, count_refused, watch,

@@ -262,3 +262,32 @@ async fn a_guarded_function_gets_a_larger_token_at_each_call() {
         assert!(write(&locks, 1, &mut fence).await.expect("free"));
     }
 }
+
+#[tokio::test]
+async fn background_work_follows_the_users_clock_without_calling_it() {
+    let fleet = Fleet::start(1);
+    let start = Duration::from_secs(1_000_000_000);
+    let (sender, threads) = std::sync::mpsc::channel();
+    let builder = lock_tests::patient_builder().node(fleet.lock_nodes());
+    let builder = builder.wall_clock(move || {
+        let _ = sender.send(std::thread::current().name().map(str::to_owned));
+        UNIX_EPOCH + start
+    });
+    let locks = builder.build().unwrap();
+    ready(&locks).await;
+
+    locks.clear_result("payment").await.unwrap();
+    locks.clear_last_run("job").await.unwrap();
+    locks.request_run("job").await.unwrap();
+    let threads: Vec<_> = threads.try_iter().flatten().collect();
+    assert!(!threads.contains(&"lock-runtime".to_owned()), "{threads:?}");
+
+    // A token from the system clock would have raised all later ones.
+    let request = locks.lock("k").ttl(TTL).fenced(true);
+    let lease = request.acquire().await.unwrap();
+    let token = Duration::from_micros(lease.fence());
+    assert!(
+        token.abs_diff(start) < Duration::from_secs(3600),
+        "{token:?}"
+    );
+}
