@@ -90,7 +90,7 @@ async fn open_once(
     let evidence = transport.evidence();
     let opened = timeout(
         limit,
-        run_handshake(transport, config, login, history, watches),
+        run_handshake(transport, config, address, login, history, watches),
     )
     .await;
     let late = || DownCause::Silent.because(format!("no answer to the handshake in {limit:.0?}"));
@@ -112,6 +112,7 @@ async fn open_once(
 async fn run_handshake(
     transport: Transport,
     config: &Arc<ServerConfig>,
+    address: &Address,
     login: &RedisConnectionInfo,
     history: &mut History,
     watches: &Arc<Watches>,
@@ -195,6 +196,7 @@ async fn run_handshake(
         .and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     let server = Server {
         config: Arc::clone(config),
+        address: address.clone(),
         connection,
         has_set_nx_get: major_version.is_some_and(|major| major >= 7),
         loads_scripts,

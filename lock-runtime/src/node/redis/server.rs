@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::commands::{Form, Pair, command_for};
 use super::config::ServerConfig;
 use super::connection::{
-    Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, text, without_password,
+    Address, Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, text, without_password,
 };
 use super::info::Identity;
 use super::replicas::Replicas;
@@ -29,6 +29,8 @@ use crate::util::mutex::Locked;
 /// A connection that has completed its handshake, and what is known about its server. Each reconnect creates a new one.
 pub(super) struct Server {
     pub(super) config: Arc<ServerConfig>,
+    /// The address that this connection uses. With Sentinel, it is that of the primary.
+    pub(super) address: Address,
     pub(super) connection: Connection,
     /// `SET` supports `NX` together with `GET` (Redis 7.0 and later).
     pub(super) has_set_nx_get: bool,

@@ -6,7 +6,8 @@ use lock_runtime::{
 };
 use lock_tests::server::Options;
 use lock_tests::{
-    DEADLINE, Disk, Fleet, Mode, Proxy, RedisServer, cycle, dropped_after, eventually_async, ready,
+    DEADLINE, Disk, Fleet, Mode, Proxy, RedisServer, SentinelDeployment, cycle, dropped_after,
+    eventually_async, ready,
 };
 use std::time::{Duration, Instant};
 
@@ -325,6 +326,31 @@ async fn a_cluster_member_that_is_listed_as_a_single_server_is_reported() {
         "{report}"
     );
     assert!(!report.is_safe());
+}
+
+/// `0.0.0.0` stands in for a remote host: it is not a loopback address, but it reaches this machine.
+#[tokio::test]
+async fn a_remote_primary_without_tls_is_reported_behind_local_sentinels() {
+    let watched = SentinelDeployment::options().replicas(0).start().await;
+    let group = watched.group();
+    let port = group.servers()[0].port().to_string();
+    for (name, host, is_remote) in [("near", "127.0.0.1", false), ("far", "0.0.0.0", true)] {
+        for sentinel in watched.sentinels() {
+            sentinel.command::<()>(&["SENTINEL", "MONITOR", name, host, &port, "2"]);
+        }
+        let url = watched.url(group).replace(group.name(), name);
+        let builder = LockManager::builder().node(url).node_timeout(5 * TTL);
+        let locks = builder.build().unwrap();
+        let report = eventually_async(DEADLINE, "the primary responds", || async {
+            let report = check(&locks).await;
+            let responds = report.servers[0].round_trip.is_some();
+            if responds { Ok(report) } else { Err(report) }
+        })
+        .await;
+        let mut kinds = report.findings.iter().map(|finding| finding.kind);
+        let is_reported = kinds.any(|kind| kind == FindingKind::PlainText);
+        assert_eq!(is_reported, is_remote, "{report}");
+    }
 }
 
 #[tokio::test]

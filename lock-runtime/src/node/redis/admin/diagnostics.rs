@@ -64,7 +64,7 @@ pub(in crate::node::redis) async fn diagnose(
     Ok(Facts {
         round_trip: round_trips[PING_COUNT / 2],
         voting: server.voting_state().await?,
-        security: security(&server.config),
+        security: security(&server.config, &server.address),
         needs_replicas: server.config.replicas,
         info,
         appendfsync,
@@ -108,7 +108,7 @@ fn parse_response<T: FromRedisValue>(answer: Answer) -> Result<T, Arc<str>> {
     redis::from_redis_value(answer.map_err(NodeError::into_text)?).map_err(|_| NOT_REDIS.into())
 }
 
-fn security(config: &ServerConfig) -> Security {
+fn security(config: &ServerConfig, server: &Address) -> Security {
     let is_local = |address: &Address| match address {
         Address::Unix(_) => true,
         Address::Tcp(host, _) => {
@@ -123,7 +123,7 @@ fn security(config: &ServerConfig) -> Security {
     };
     if config.tls.is_some() {
         Security::Tls
-    } else if hosts.iter().all(is_local) {
+    } else if is_local(server) && hosts.iter().all(is_local) {
         Security::Local
     } else {
         Security::Plain
