@@ -136,7 +136,7 @@ struct Supervisor {
     stopped_by: Option<Stop>,
     /// The termination signal, if any, that `lockctl` received before the command exited.
     termination_signal: Option<Signal>,
-    /// Whether `try_finish` killed other processes in the group, because they outlived the command for too long.
+    /// Whether `lockctl` terminated processes in the group that outlived the command.
     has_killed_others: bool,
     /// How and when the command ended.
     ended: Option<(WaitStatus, Duration)>,
@@ -313,6 +313,7 @@ impl Supervisor {
         }
         self.deadline = Some(deadline);
         self.stop.get_or_insert(reason);
+        self.has_killed_others |= self.ended.is_some();
     }
 
     async fn lost_lock_exit(&self, lease: &Lease, options: &Options) -> Exit {

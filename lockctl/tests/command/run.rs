@@ -152,6 +152,25 @@ fn a_background_process_does_not_outlive_the_lock() {
     assert!(!is_alive(pid.trim().parse().unwrap()));
 }
 
+/// The lease ends within the second for which background processes may outlive the command.
+#[tokio::test]
+async fn a_background_process_that_ends_with_the_lease_is_reported() {
+    let site = Site::start(1);
+    let line =
+        "lockctl run --key k --ttl 1s --no-extend --wait 60s -- sh -c 'sleep 100 >&- 2>&- &'";
+    // On a busy machine, the lease can end before the command does.
+    let output = eventually(4 * DEADLINE, "the command succeeds", || {
+        let output = site.shell(line).output().unwrap();
+        if output.status.success() {
+            Ok(output)
+        } else {
+            Err(format!("{output:?}"))
+        }
+    });
+    let error = String::from_utf8(output.await.stderr).unwrap();
+    assert!(error.contains("were killed"), "{error}");
+}
+
 #[test]
 fn as_process_1_it_collects_orphans_and_passes_signals_on() {
     // `kill -0` succeeds until the orphan is collected.
