@@ -70,17 +70,27 @@ impl ChildProcess {
     }
 
     pub(crate) fn exited(&mut self) -> Option<ExitStatus> {
-        self.child
-            .try_wait()
-            .expect("the state of the child can be read")
+        let status = self.child.try_wait();
+        let status = status.expect("the state of the child can be read")?;
+        self.dismiss_watcher();
+        Some(status)
     }
 
     /// Kills the child, even if it is stopped, and waits until it has ended.
     pub(crate) fn kill(&mut self) -> ExitStatus {
         self.child.kill().expect("the child can be killed");
+        self.dismiss_watcher();
         self.child
             .wait()
             .expect("the state of the child can be read")
+    }
+
+    /// Ends the watcher without a signal to the child, whose id can be reused once the child has been reaped.
+    fn dismiss_watcher(&mut self) {
+        if let Some(mut pipe) = self.watcher.stdin.take() {
+            pipe.write_all(b"done\n").ok();
+        }
+        self.watcher.wait().ok();
     }
 
     fn write_to_watcher(&mut self, line: &str) -> io::Result<()> {
@@ -97,7 +107,8 @@ impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Nothing here panics, because that would hide an earlier panic. If a step fails, the watcher kills the
         // child.
-        if self.child.kill().is_ok() && self.write_to_watcher("done\n").is_ok() {
+        if self.child.kill().is_ok() {
+            self.dismiss_watcher();
             self.child.wait().ok();
         }
         self.watcher.stdin = None;

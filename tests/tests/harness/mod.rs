@@ -1,7 +1,8 @@
-//! Tests of the proxy and the ports of the harness, whose faults no other test would notice.
+//! Tests of the harness's proxy, ports and child processes, whose faults no other test would notice.
 
 mod client;
 mod ports;
+mod processes;
 mod proxy;
 
 use std::time::Duration;
