@@ -17,9 +17,6 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{HandshakeKind, ServerConfig};
 use tokio_rustls::server::TlsStream;
 
-/// The longest pause between two attempts of a waiting call. A release wakes it earlier.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
 /// Long, so that a busy machine does not look like an outage.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -64,11 +61,8 @@ async fn five_nodes_exclude_renew_fence_and_wake_over_tls() {
     });
     assert!(body.await.expect("free"), "the lease was not renewed");
 
-    let delay = fleet.quick_wake(&holder, &other, 20).await;
-    assert!(
-        delay < POLL_INTERVAL / 4,
-        "a release does not wake the waiting call: {delay:?}"
-    );
+    fleet.assert_no_keys("k").await;
+    fleet.assert_waiter_is_notified(&holder, &other).await;
     fleet.assert_no_keys("k*").await;
 }
 

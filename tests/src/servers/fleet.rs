@@ -6,9 +6,10 @@ pub use fault::NodeFault;
 
 use crate::proxy::Proxy;
 use crate::server::{Options, RedisServer};
+use crate::version::acquire_command;
 use crate::wait::{Answer, DEADLINE, eventually, eventually_async};
 use lock_runtime::{LockManager, LockManagerBuilder};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The key of a server's voting record, in which the restart guard notes that the server may vote. It remains after all
 /// locks are gone.
@@ -126,40 +127,50 @@ impl Fleet {
         locks
     }
 
-    /// Measures how much longer it takes to pass a lock to a waiter in another manager than to release and acquire it
-    /// without waiting, and returns the 10th percentile. A busy machine delays both, whereas a waiter that is never
-    /// notified is late in every round.
-    pub async fn quick_wake(
-        &self,
-        holder: &LockManager,
-        waiter: &LockManager,
-        rounds: usize,
-    ) -> Duration {
-        let mut delays = Vec::with_capacity(rounds);
-        for round in 0..rounds {
-            let key = format!("k{round}");
-            let request = |locks: &LockManager| locks.lock(&*key).ttl(4 * DEADLINE);
-            let held = request(holder).acquire().await.expect("free");
-            let waiting = tokio::spawn(request(waiter).wait(DEADLINE).acquire());
-            eventually(DEADLINE, "the waiter is registered", || {
-                self.nodes_with_waiters() == 1
-            })
-            .await;
-            let released = Instant::now();
-            held.release().await.expect("released");
-            let lease = waiting.await.expect("no panic").expect("released");
-            let with_waiting = released.elapsed();
-            lease.release().await.expect("released");
-
-            let began = Instant::now();
-            let control = holder.lock(format!("{key}-control")).ttl(4 * DEADLINE);
-            let control = control.acquire().await.expect("free");
-            control.release().await.expect("released");
-            delays.push(with_waiting.saturating_sub(began.elapsed()));
-            self.assert_no_waiters().await;
+    /// Asserts that changes to a lock's key notify a waiting call, and that the call gets the lock after its release.
+    /// The fleet needs at least three nodes.
+    ///
+    /// This counts commands, so it does not depend on the machine's speed. Each failed attempt ends with one `PTTL`.
+    /// An attempt after a notification stops at the first node that reports a holder, whereas a poll asks all nodes.
+    pub async fn assert_waiter_is_notified(&self, holder: &LockManager, waiter: &LockManager) {
+        const NOTIFICATIONS: u64 = 20;
+        let request = |locks: &LockManager| locks.lock("k").ttl(4 * DEADLINE).wait_forever();
+        let held = request(holder).acquire().await.expect("free");
+        eventually(DEADLINE, "all nodes have the lock", || {
+            self.nodes_with("k") == self.servers.len()
+        })
+        .await;
+        for server in &self.servers {
+            server.reset_command_stats();
         }
-        delays.sort_unstable();
-        delays[rounds / 10]
+        let waiting = tokio::spawn(request(waiter).acquire());
+        eventually(2 * DEADLINE, "notifications cause attempts", || {
+            for server in &self.servers {
+                server.command::<()>(&["PEXPIRE", "k", "60000"]);
+            }
+            let attempts: u64 = self.sorted_command_counts("pttl").iter().sum();
+            let polls = self.sorted_command_counts(acquire_command())[self.servers.len() / 2];
+            if attempts >= polls + NOTIFICATIONS {
+                Ok(())
+            } else {
+                Err(format!("{polls} of {attempts} attempts were polls"))
+            }
+        })
+        .await;
+        held.release().await.expect("released");
+        let lease = waiting.await.expect("no panic").expect("acquired");
+        lease.release().await.expect("released");
+        self.assert_no_waiters().await;
+    }
+
+    /// Returns how often each node has executed a command, in ascending order.
+    fn sorted_command_counts(&self, command: &str) -> Vec<u64> {
+        let stats = self.servers.iter().map(RedisServer::command_stats);
+        let mut counts: Vec<_> = stats
+            .map(|stats| stats.get(command).copied().unwrap_or(0))
+            .collect();
+        counts.sort_unstable();
+        counts
     }
 
     /// Uses the nodes for the first time, so that their votes count. Later managers then work even if a minority of the

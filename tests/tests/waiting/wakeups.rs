@@ -34,11 +34,10 @@ fn delete(fleet: &Fleet, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_wakes_waiting_processes() {
+async fn a_changed_key_notifies_waiting_processes() {
     let fleet = Fleet::start(5);
     let (holder, waiter) = (fleet.patient_manager().await, fleet.patient_manager().await);
-    let delay = fleet.quick_wake(&holder, &waiter, 50).await;
-    assert!(delay < MAX_PAUSE / 4, "{delay:?}");
+    fleet.assert_waiter_is_notified(&holder, &waiter).await;
 }
 
 /// All waiting processes try at the same moment. Those that do not get the lock stop after one node.
