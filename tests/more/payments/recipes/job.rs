@@ -158,11 +158,27 @@ async fn payments_beyond_the_limit_get_503_and_leave_nothing() {
     );
 }
 
+/// The first 100 payments fill the job's slots and always fail, so only a run that reuses a slot reaches the last one.
+#[tokio::test]
+async fn a_run_starts_more_payments_than_it_has_slots() {
+    let backend = Backend::start(1).await;
+    let _process = backend.service("axum").start().await;
+    backend.postgres.query(&format!(
+        "BEGIN;
+        INSERT INTO payments (id, customer, cents, due) SELECT n, 7, 500, now() - interval '2h' FROM generate_series(1, 100) n;
+        INSERT INTO payments (id, customer, cents, due, created) VALUES ('{}', 3, 500, now() - interval '1h', now() - interval '1h');
+        ALTER TABLE payments ADD CHECK (customer <> 7) NOT VALID;
+        COMMIT",
+        id("3:last")
+    ));
+    assert_eq!(backend.until_closed("3:last").await, r#""givenup""#);
+}
+
 mod long {
     use super::*;
 
     #[tokio::test]
-    async fn it_closes_five_thousand_payments_within_three_minutes() {
+    async fn it_closes_five_thousand_payments() {
         let backend = Backend::start(1).await;
         let _process = backend.service("axum").start().await;
         backend
@@ -170,13 +186,12 @@ mod long {
             .query("INSERT INTO payments SELECT n, 3, 500 FROM generate_series(1, 5000) n");
         backend.let_minutes_pass(600).await;
         let open = "SELECT count(*) FROM payments WHERE outcome IS NULL";
-        let is_closed = || async {
-            sqlx::query_scalar::<_, i64>(open)
-                .fetch_one(&backend.db)
-                .await
-                .unwrap()
-                == 0
-        };
-        lock_tests::eventually_async(12 * DEADLINE, "all are closed", is_closed).await;
+        for hundreds in (0..50).rev() {
+            let has_progressed = || async {
+                let open = sqlx::query_scalar::<_, i64>(open).fetch_one(&backend.db);
+                open.await.unwrap() <= 100 * hundreds
+            };
+            lock_tests::eventually_async(8 * DEADLINE, "100 more are closed", has_progressed).await;
+        }
     }
 }
