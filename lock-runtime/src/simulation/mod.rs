@@ -88,8 +88,13 @@ fn assert_none_failed(failed: &[(u64, Outcome)], printed_lines: usize) {
         .iter()
         .map(ToString::to_string)
         .collect();
-    // Each kind of world starts at a multiple of a million, and `LOCK_SEED` is relative to that start.
-    let offset = seed % 1_000_000;
+    // `LOCK_SEED` is relative to a test's first world, which is a multiple of a million. New deployments are replayed
+    // by the test that starts at 0.
+    let offset = if *seed < JOBS {
+        *seed
+    } else {
+        seed % 1_000_000
+    };
     panic!(
         "seeds {seeds:?} failed\nseed {seed}: {}\n{:?}\n{skipped} lines are not shown (LOCK_SEED={offset} shows them)\n{}",
         outcome.violations.join("; "),

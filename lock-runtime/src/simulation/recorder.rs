@@ -110,8 +110,8 @@ pub(super) struct Recorder {
     pub(super) jobs: Jobs,
     /// The history of calls with `remember`, for each key.
     pub(super) results: BTreeMap<Arc<str>, History>,
-    /// The total number of handovers that each client last reported.
-    handed_over: BTreeMap<usize, u64>,
+    /// The running total that each client last reported for a situation.
+    totals: BTreeMap<(usize, Situation), u64>,
     locks: Vec<HeldLock>,
     force_released: Vec<ForceReleased>,
     attempts: Vec<Attempt>,
@@ -293,14 +293,10 @@ impl Recorder {
             .attempts
             .iter()
             .filter(|attempt| attempt.client == lock.client && attempt.key == lock.key);
-        // An attempt reserves a block of fencing tokens, and proposes the last one of the block.
-        let proposed = attempts
-            .clone()
-            .flat_map(|attempt| &attempt.proposed_fences);
-        let end_of_block = proposed.filter(|&&last| last >= lock.fence).min();
+        let end_of_block = self.end_of_block(lock);
         let sent_at = attempts
             .filter(|attempt| {
-                let has_block = |last| attempt.proposed_fences.contains(last);
+                let has_block = |last| attempt.proposed_fences.contains(&last);
                 lock.fence == 0 || end_of_block.is_some_and(has_block)
             })
             .map(|attempt| attempt.sent_at)
@@ -327,10 +323,10 @@ impl Recorder {
         self.coverage.add(Situation::ForceReleased, count as u64);
     }
 
-    /// Adds a client's new handovers to the coverage. `count` is the client's running total.
-    pub(super) fn handed_over(&mut self, client: usize, count: u64) {
-        let before = self.handed_over.insert(client, count).unwrap_or(0);
-        self.coverage.add(Situation::HandedOver, count - before);
+    /// Adds the increase in a client's running total to the coverage. Each of the client's workers reports the total.
+    pub(super) fn record_total(&mut self, client: usize, situation: Situation, total: u64) {
+        let before = self.totals.insert((client, situation), total).unwrap_or(0);
+        self.coverage.add(situation, total - before);
     }
 
     /// Records that the client has stopped using these locks.
@@ -445,10 +441,20 @@ impl Recorder {
         })
     }
 
-    /// Returns the time of the first grant to the attempt that proposed this lock's fencing token, or `None` if no
-    /// attempt proposed exactly that token.
+    /// Returns the last token of the block that contains this lock's fencing token. An attempt reserves a block of
+    /// tokens, and proposes only the last one.
+    fn end_of_block(&self, lock: &HeldLock) -> Option<u64> {
+        self.attempts
+            .iter()
+            .filter(|attempt| attempt.client == lock.client && attempt.key == lock.key)
+            .flat_map(|attempt| attempt.proposed_fences.iter().copied())
+            .filter(|&last| last >= lock.fence)
+            .min()
+    }
+
+    /// Returns the time of the first grant to the attempt that reserved this lock's fencing token.
     fn granted_at(&self, lock: &HeldLock) -> Option<u64> {
-        let attempt = self.attempt_with(lock.client, lock.key, lock.fence);
+        let attempt = self.attempt_with(lock.client, lock.key, self.end_of_block(lock)?);
         attempt?.grants.first().copied()
     }
 

@@ -127,10 +127,8 @@ impl Worker {
         let recorder = &mut self.shared.network().recorder;
         recorder.finished_workers += 1;
         let second_attempts = self.manager.inner.quorum.second_attempts.get();
-        recorder
-            .coverage
-            .add(Situation::SecondAttempt, second_attempts);
-        recorder.handed_over(self.client, handed_over);
+        recorder.record_total(self.client, Situation::SecondAttempt, second_attempts);
+        recorder.record_total(self.client, Situation::HandedOver, handed_over);
     }
 
     fn is_disconnected(&self) -> bool {
