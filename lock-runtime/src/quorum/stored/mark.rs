@@ -43,8 +43,11 @@ impl Grant {
     }
 
     /// Returns a handle to any in-doubt marker that the nodes have for this key, for a function that keeps its own
-    /// marker in the database. The handle's owner token holds no lock, so it cannot store a marker. Its fencing token
-    /// is `TOKEN_LIMIT`, so its `delete` removes any marker, even a later function's.
+    /// marker in the database. The handle's owner token holds no lock, so it cannot store a marker.
+    ///
+    /// Such a function usually has no fencing token, so the handle uses `TOKEN_LIMIT`, and its `delete` removes any
+    /// marker. If delayed, it can remove that of a later function without `database`. The manual rules out running
+    /// both kinds together, because that function cannot see the result in the database either.
     #[cfg_attr(
         not(feature = "remember"),
         allow(dead_code, reason = "it is for results")
