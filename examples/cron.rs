@@ -24,7 +24,7 @@ Usage: cron [OPTIONS]                       three replicas in this process
 
   --schedule CRON    when the job is due, such as '0 3 * * *' or '*/2 * * * * *'
 
-  --zone NAME        the time zone of --schedule [default: UTC]
+  --zone NAME        the time zone of --schedule [default: its CRON_TZ, or UTC]
   --catch-up TIME    how long after its due time a run of --schedule may begin [default: 1h]
 
   --ticks N          end after N ticks [default: 5, or no end with LOCK_NODES]
