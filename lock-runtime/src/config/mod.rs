@@ -156,7 +156,8 @@ impl LockManagerBuilder {
     /// Sets the clock used for fencing tokens and `cron` due times.
     ///
     /// The default is the system clock, except that due times follow tokio's clock if all nodes are
-    /// [in memory](memory). The thread that renews locks never calls `now`, and extrapolates from its last result.
+    /// [in memory](memory). The thread that renews locks never calls `now`. It adds the elapsed time to the last value
+    /// that `now` returned.
     pub fn wall_clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         self.fences.clock = Arc::new(user_clock::off_renewing_thread(now));
         self.wall_clock = Some(WallClock::Given(Arc::clone(&self.fences.clock)));

@@ -95,6 +95,8 @@ impl KnownReruns {
         }
         *last = Some(quorum.runtime.now());
         drop(last);
+        // The task dates new requests, and can only extrapolate from the last reading of a user's clock.
+        quorum.wall_clock.now();
         let known = Arc::clone(self);
         let task_quorum = Arc::clone(quorum);
         let key = key.clone();
@@ -102,5 +104,27 @@ impl KnownReruns {
             .runtime
             .spawn(async move { known.refresh(&task_quorum, &key).await });
         REFRESH_INTERVAL
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+    use crate::{LockManager, memory};
+
+    /// A reading from before a clock jump could date a request before its due time, and the job would ignore it.
+    #[tokio::test]
+    async fn the_users_clock_is_read_before_a_background_refresh() {
+        let (sender, readings) = channel();
+        let builder = LockManager::builder().node(memory()).wall_clock(move || {
+            let _ = sender.send(());
+            SystemTime::now()
+        });
+        let manager = builder.build().unwrap().inner;
+        assert_eq!(readings.try_iter().count(), 0);
+        manager.reruns.refresh_if_due(&manager.quorum, &"k".into());
+        assert_eq!(readings.try_iter().count(), 1);
     }
 }
