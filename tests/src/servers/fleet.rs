@@ -134,7 +134,7 @@ impl Fleet {
     /// An attempt after a notification stops at the first node that reports a holder, whereas a poll asks all nodes.
     pub async fn assert_waiter_is_notified(&self, holder: &LockManager, waiter: &LockManager) {
         const NOTIFICATIONS: u64 = 20;
-        let request = |locks: &LockManager| locks.lock("k").ttl(4 * DEADLINE).wait_forever();
+        let request = |locks: &LockManager| locks.lock("k").ttl(4 * DEADLINE).wait(4 * DEADLINE);
         let held = request(holder).acquire().await.expect("free");
         eventually(DEADLINE, "all nodes have the lock", || {
             self.nodes_with("k") == self.servers.len()
