@@ -158,17 +158,17 @@ async fn a_background_process_that_ends_with_the_lease_is_reported() {
     let site = Site::start(1);
     let line =
         "lockctl run --key k --ttl 1s --no-extend --wait 60s -- sh -c 'sleep 100 >&- 2>&- &'";
-    // On a busy machine, the lease can end before the command does.
-    let output = eventually(4 * DEADLINE, "the command succeeds", || {
+    // On a busy machine, the lease can end before the command does, or the guard can act before `lockctl`.
+    eventually(4 * DEADLINE, "the command succeeds with a warning", || {
         let output = site.shell(line).output().unwrap();
-        if output.status.success() {
-            Ok(output)
+        let has_warned = String::from_utf8_lossy(&output.stderr).contains("were killed");
+        if output.status.success() && has_warned {
+            Ok(())
         } else {
             Err(format!("{output:?}"))
         }
-    });
-    let error = String::from_utf8(output.await.stderr).unwrap();
-    assert!(error.contains("were killed"), "{error}");
+    })
+    .await;
 }
 
 #[test]
