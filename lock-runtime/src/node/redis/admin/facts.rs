@@ -65,7 +65,7 @@ impl Facts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Security {
     Tls,
-    /// Unencrypted, but the server and its sentinels, if any, use only loopback addresses or a Unix socket.
+    /// Unencrypted, but the server and all hosts in the URL use loopback addresses or a Unix socket.
     Local,
     /// Unencrypted over the network.
     Plain,
