@@ -331,7 +331,8 @@ async fn a_cluster_member_that_is_listed_as_a_single_server_is_reported() {
 /// `0.0.0.0` stands in for a remote host: it is not a loopback address, but it reaches this machine.
 #[tokio::test]
 async fn a_remote_primary_without_tls_is_reported_behind_local_sentinels() {
-    let watched = SentinelDeployment::options().replicas(0).start().await;
+    let watched = SentinelDeployment::options().also_permitted(READ_SETTINGS);
+    let watched = watched.replicas(0).start().await;
     let group = watched.group();
     let port = group.servers()[0].port().to_string();
     for (name, host, is_remote) in [("near", "127.0.0.1", false), ("far", "0.0.0.0", true)] {
