@@ -30,8 +30,9 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         rules: &[Overlaps],
         applies: |story| {
             each_overlap(story, |first, second| {
-                let is_deleted =
-                    story.happened_within("redis is empty", first.span.from, second.span.end());
+                // A call can stall between its lock and its body, so `second` may have taken the lock first.
+                let began = first.span.from.min(second.span.from);
+                let is_deleted = story.happened_within("redis is empty", began, second.span.end());
                 let lock_rows = [first, second]
                     .iter()
                     .all(|it| it.store == "redis = optional");

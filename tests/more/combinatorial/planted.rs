@@ -140,6 +140,25 @@ fn a_lock_that_excludes_no_other_replica() {
 }
 
 #[test]
+fn a_flush_excuses_an_overlap_only_if_it_can_have_deleted_a_lock() {
+    let mut story = bench::judge(&[Case::parse("Kind: plain")]).remove(0);
+    let span = |from, until| Span {
+        from,
+        until: Some(until),
+    };
+    story.calls.truncate(2);
+    // The first call stalls after taking its lock, so the second call's body begins first.
+    story.calls[0].span = span(1, 8);
+    story.calls[0].body = Some(span(6, 7));
+    story.calls[1].span = span(4, 10);
+    story.calls[1].body = Some(span(5, 9));
+    for (at, is_excused) in [(0, false), (3, true), (11, false)] {
+        story.events = vec![("redis is empty", span(at, at))];
+        assert_eq!(excusing(Overlaps, &story).is_some(), is_excused, "at {at}");
+    }
+}
+
+#[test]
 fn a_job_that_runs_while_redis_is_down() {
     assert_caught(
         "Kind: every; Earlier: redis is away",
