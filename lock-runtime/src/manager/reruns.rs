@@ -95,7 +95,7 @@ impl KnownReruns {
         }
         *last = Some(quorum.runtime.now());
         drop(last);
-        // The task dates new requests, and can only extrapolate from the last reading of a user's clock.
+        // The task timestamps new requests, but can only extrapolate from the last reading of a user's clock.
         quorum.wall_clock.now();
         let known = Arc::clone(self);
         let task_quorum = Arc::clone(quorum);
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::{LockManager, memory};
 
-    /// A reading from before a clock jump could date a request before its due time, and the job would ignore it.
+    /// A reading from before a clock jump could place a request before the due time, so the job would ignore it.
     #[tokio::test]
     async fn the_users_clock_is_read_before_a_background_refresh() {
         let (sender, readings) = channel();
