@@ -9,6 +9,7 @@
 //! - [`exclusion`]: detects two holders at the same time
 //! - [`servers`]: starts servers, counts commands, and finds keys that were left behind
 //! - [`distance`]: delays the answers of a server
+//! - [`limiter`]: limits the requests per second of a server
 //! - [`results`], [`report`], [`figures`]: tables, goals and numbers
 //! - [`machine`]: describes the machine
 
@@ -18,6 +19,7 @@ pub mod cycles;
 pub mod distance;
 pub mod exclusion;
 pub mod figures;
+pub mod limiter;
 pub mod machine;
 pub mod processes;
 #[path = "../../lock-runtime/src/quorum/rules/ranking.rs"]

@@ -10,6 +10,7 @@ mod cancelled;
 mod degraded;
 mod fenced;
 mod one_process;
+mod overload;
 mod processes;
 mod sale;
 mod setup;
@@ -24,8 +25,8 @@ use lock_benches::processes::{CHILD, run_child};
 use lock_benches::report::Report;
 use setup::{NODES, Setup};
 
-const ROWS: [u8; 20] = [
-    1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24,
+const ROWS: [u8; 23] = [
+    1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27,
 ];
 
 fn main() {
@@ -86,6 +87,9 @@ async fn run(rows: &[u8]) {
             22 => degraded::late_replica::run(report).await,
             23 => degraded::semaphore::uneven_load().await,
             24 => degraded::semaphore::slow_first_node(report).await,
+            25 => overload::pause(report).await,
+            26 => overload::surge(report).await,
+            27 => overload::variants(report).await,
             _ => unreachable!("`rows` has checked the numbers"),
         }
         println!("(row {row}: {:.0?})\n", row_started.elapsed());

@@ -23,7 +23,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 const STAGGER: Duration = Duration::from_millis(370);
 
 /// Sets up all variants, and only then measures them together, because starting a server blocks the thread.
-async fn side_by_side<V, S, R>(
+pub(crate) async fn side_by_side<V, S, R>(
     variants: &[(&'static str, V)],
     set_up: impl AsyncFn(&V) -> S,
     measure: impl AsyncFn(&S, &V) -> R,
