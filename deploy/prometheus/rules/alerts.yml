@@ -13,7 +13,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of lock attempts fail to reach a quorum"
-          description: "At least five calls failed in the last five minutes because too few lock nodes responded in time. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
+          description: "At least five calls failed in the last five minutes because too few lock nodes responded in time, or the nodes were overloaded. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
           runbook_url: https://example.com/deploy/runbook.md#lockquorumfailing
 
       # Evaluated per process, because a network partition may affect only one. It also fires when there are no calls.

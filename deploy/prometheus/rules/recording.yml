@@ -12,7 +12,7 @@ groups:
       - record: job:lock_quorum_failed:ratio_rate5m
         expr: |
           (
-            sum by (namespace, job) (rate(lock_quorum_attempts_total{outcome="failed"}[5m]))
+            sum by (namespace, job) (rate(lock_quorum_attempts_total{outcome=~"failed|overloaded"}[5m]))
             or
             0 * job:lock_quorum_attempts:rate5m
           )

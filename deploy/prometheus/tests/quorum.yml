@@ -4,13 +4,15 @@ rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 15s
 
 tests:
-  - name: one attempt in sixteen fails
+  - name: one attempt in sixteen fails or is rejected
     interval: 15s
     input_series:
       - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="granted"}
         values: 0+225x40
       - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="failed"}
-        values: 0+15x40
+        values: 0+5x40
+      - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="overloaded"}
+        values: 0+10x40
       - series: lock_acquisitions_total{namespace="shop", job="payments", instance="a", name="pay", outcome="no_quorum"}
         values: 0+5x40
       - series: lock_quorum_attempts_total{namespace="staging", job="payments", instance="b", outcome="granted"}
@@ -35,7 +37,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: 6.25% of lock attempts fail to reach a quorum"
-              description: "At least five calls failed in the last five minutes because too few lock nodes responded in time. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
+              description: "At least five calls failed in the last five minutes because too few lock nodes responded in time, or the nodes were overloaded. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumfailing
 
   # With few calls, one failure is a high ratio.
@@ -77,7 +79,7 @@ tests:
           - exp_labels: {severity: page, job: orders}
             exp_annotations:
               summary: "orders: 25% of lock attempts fail to reach a quorum"
-              description: "At least five calls failed in the last five minutes because too few lock nodes responded in time. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
+              description: "At least five calls failed in the last five minutes because too few lock nodes responded in time, or the nodes were overloaded. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumfailing
 
   - name: one attempt in thirty-two fails, and what is busy or split is no failure

@@ -56,7 +56,7 @@ impl Locks<'_> {
         let mut in_flight = FuturesOrdered::new();
         loop {
             for turn in turns.by_ref().take(MAX_CONCURRENT_KEYS - in_flight.len()) {
-                in_flight.push_back(self.request_key(turn, Strategy::AllAtOnce));
+                in_flight.push_back(self.request_key(turn, Strategy::AllAtOnce, false));
             }
             match in_flight.next().await {
                 Some(grant) => grants.push(grant?),

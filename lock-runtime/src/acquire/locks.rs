@@ -4,7 +4,7 @@
 //!    which avoids a split vote. One node cannot prove that a lock is busy, so the final attempt contacts all nodes, as
 //!    does an attempt whose result other local callers are waiting for.
 //! 2. **Choose how to request several keys.** The first attempt requests them in parallel, unless one is known to be
-//!    contended. Otherwise they are requested in order. If one key fails, the others are released.
+//!    contended or the servers are overloaded. Otherwise they are requested in order. If one key fails, the others are released.
 //! 3. **Send the requests.** [`Quorum::acquire`](crate::quorum::Quorum::acquire) resolves split votes, and retries a
 //!    round once after a connection reset or a stall of this process.
 //! 4. **Handle a failure.** The call ends if the work is already done or the error is specific to this request. For a
@@ -77,8 +77,11 @@ impl Acquisition for Locks<'_> {
         } else {
             Strategy::AllAtOnce
         };
-        let is_at_once =
-            is_first && self.turns.len() > 1 && !watch.expects_contention && !self.has_busy_key();
+        let is_at_once = is_first
+            && self.turns.len() > 1
+            && !watch.expects_contention
+            && !self.has_busy_key()
+            && !acquirer.quorum.is_overloaded(&options.first_key());
         *count = count.saturating_add(1);
         if is_last && self.turns.len() == 1 {
             let expects_busy = atomic::update(&acquirer.expect_busy, |calls| calls.checked_sub(1));
@@ -220,15 +223,18 @@ impl<'a> Locks<'a> {
         strategy: Strategy,
     ) -> Result<(), NotAcquired> {
         for turn in &self.turns[grants.len()..] {
-            grants.push(self.request_key(turn, strategy).await?);
+            let holds_others = !grants.is_empty();
+            grants.push(self.request_key(turn, strategy, holds_others).await?);
         }
         Ok(())
     }
 
+    /// Requests one key. If the call `holds_others`, it has priority, because a rejection would waste those locks.
     pub(super) async fn request_key(
         &self,
         turn: &Turn,
         strategy: Strategy,
+        holds_others: bool,
     ) -> Result<Grant, NotAcquired> {
         let options = self.caller.options;
         let tokens = match &*self.turns {
@@ -242,6 +248,7 @@ impl<'a> Locks<'a> {
             fence_count: tokens,
             lookup: options.lookup_at(turn.key()),
             origin: options.origin,
+            has_priority: holds_others || options.has_priority(),
             remaining: self.remaining.clone(),
             ..AcquireRequest::new(turn.key(), options.ttl)
         };

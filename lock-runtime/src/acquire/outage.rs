@@ -65,8 +65,8 @@ async fn probe(state: Arc<Mutex<Option<LastFailure>>>, quorum: Arc<Quorum>) {
 }
 
 impl WaitingCaller<'_> {
-    /// Runs `attempt` unless an outage is already known. If the nodes are unavailable or full, or the manager is
-    /// overloaded, returns placeholder grants that exist on no node.
+    /// Runs `attempt` unless an outage is already known. If the nodes are unavailable or full, or they or the
+    /// manager are overloaded, returns placeholder grants that exist on no node.
     pub(super) async fn with_outage_fallback(
         &self,
         attempt: impl Future<Output = Result<PerKey<Grant>, NotAcquired>>,
@@ -76,6 +76,8 @@ impl WaitingCaller<'_> {
         let error = match outage.check_and_probe(quorum) {
             Some(error) => error,
             None => match attempt.await {
+                // The nodes are still serving other calls, so only this one continues without them.
+                Err(NotAcquired::Refused(error)) if error.was_rejected() => error,
                 Err(NotAcquired::Refused(LockError::NoQuorum {
                     key, reason, votes, ..
                 })) => {

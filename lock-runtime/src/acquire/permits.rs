@@ -236,6 +236,7 @@ impl Search<'_> {
         let key = self.caller.options.first_key();
         let mut request = AcquireRequest {
             origin: self.caller.options.origin,
+            has_priority: self.caller.options.has_priority(),
             ..AcquireRequest::new(&key, self.caller.options.ttl)
         };
         let others_wait = self.turn.as_ref().and_then(Turn::next_needs).is_some();
@@ -272,6 +273,8 @@ impl Search<'_> {
                 is_last && !found.free.is_empty() && self.set.yields_permits(quorum.runtime.now());
             choice = self.set.choose(std::mem::take(&mut found.free));
             if choice.is_some() {
+                // A rejection now would waste the survey.
+                request.has_priority = true;
                 continue;
             }
             if let Some(release) = earlier.take() {

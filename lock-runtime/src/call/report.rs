@@ -200,6 +200,12 @@ pub(super) fn log_acquisition(
                 tracing::error!(name, %error, left_out, "lock not acquired: this process was stalled for longer than ttl, or ttl is too short");
             }
         }
+        LockError::NoQuorum { .. } if error.was_rejected() => {
+            if let Some(left_out) = CALL_LINES.may_log(name, "nodes overloaded") {
+                let error = Redacted(error);
+                tracing::error!(name, %error, left_out, "lock not acquired: the lock nodes are overloaded");
+            }
+        }
         LockError::NoQuorum { .. } => {
             if let Some(left_out) = OUTAGE_LINES.may_log(name, "no quorum") {
                 let error = Redacted(error);

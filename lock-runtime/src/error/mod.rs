@@ -92,7 +92,8 @@ pub enum LockError {
         due_in: Duration,
     },
 
-    /// Too few nodes were able to vote, or the lock was granted too late to use. This is an outage.
+    /// Too few nodes were able to vote, the nodes are overloaded, or the lock was granted too late to use. This is an
+    /// outage.
     #[non_exhaustive]
     NoQuorum {
         /// The lock key.
@@ -436,6 +437,15 @@ impl LockError {
         matches!(self, Self::NoQuorum { reason, .. } if reason.ends_with(LATE_CAUSE))
     }
 
+    pub(crate) fn nodes_overloaded(key: &LockKey) -> Self {
+        Self::no_quorum(key, OVERLOAD_CAUSE, Vec::new())
+    }
+
+    /// Whether admission control rejected the attempt, although the nodes are responding.
+    pub(crate) fn was_rejected(&self) -> bool {
+        matches!(self, Self::NoQuorum { reason, .. } if reason.ends_with(OVERLOAD_CAUSE))
+    }
+
     pub(crate) fn needs_remember(key: &LockKey) -> Self {
         Self::invalid_call(
             key,
@@ -488,3 +498,7 @@ impl LockError {
 
 /// The suffix of a `NoQuorum` reason that identifies a lock that was granted too late, as opposed to a node failure.
 const LATE_CAUSE: &str = "; this process was stalled, or the ttl is too short";
+
+/// The suffix of a `NoQuorum` reason that identifies an attempt that admission control rejected.
+const OVERLOAD_CAUSE: &str =
+    "the lock nodes are overloaded, so no request was sent; retry later, or add Redis capacity";

@@ -50,9 +50,11 @@ impl LockManager {
     /// ```
     #[doc(alias = "leader election")]
     pub fn lead(&self, key: impl Into<LockKey>) -> Lead {
+        let mut request = self.lock(key).name("leader").fenced(true);
+        request.options.is_leader = true;
         Lead {
             locks: self.clone(),
-            request: self.lock(key).name("leader").fenced(true),
+            request,
             is_graceful: false,
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod connect_error;
 mod health;
+mod lag;
 mod memory;
 pub(crate) mod redis;
 mod reply;
@@ -27,6 +28,7 @@ use crate::util::time;
 pub(crate) use crate::telemetry::Failure;
 pub(crate) use crate::token::{LockOwner, Token, Tokens};
 pub(crate) use health::{Health, LATENCY_NOISE};
+pub(crate) use lag::{Lag, LagMeter, ShardId};
 pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
@@ -74,6 +76,17 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// The health of the server that stores `key`, as last observed. This sends no request.
     fn health(&self, _key: &str) -> Health {
         Health::Responsive(Duration::ZERO)
+    }
+
+    /// The shard that stores `key` with this prefix.
+    fn shard(&self, _prefix: &str, _key: &str) -> ShardId {
+        ShardId::default()
+    }
+
+    /// How far the shard's server is behind. Returns `None` if it is unreachable or unresponsive, or if its vote does
+    /// not count. This sends no request.
+    fn lag(&self, _: ShardId) -> Option<Lag> {
+        Some(Lag::default())
     }
 
     /// Registers a waiter and reads the lock's holder. Also subscribes to the next change if the node supports

@@ -44,6 +44,7 @@ pub struct LockOptions {
     pub(crate) body: Body,
     /// Whether an earlier attribute on the same function has a schedule.
     pub(crate) is_around_job: bool,
+    pub(crate) is_leader: bool,
     pub(crate) fenced: bool,
     /// Whether the call returns as soon as its release is queued, without waiting for confirmation.
     pub(crate) releases_in_background: bool,
@@ -169,6 +170,11 @@ impl LockOptions {
 
     pub(crate) fn is_job(&self) -> bool {
         self.schedule.is_some() || self.cron.is_some()
+    }
+
+    /// Whether the call goes ahead of others if the servers are overloaded, because no client would retry it.
+    pub(crate) fn has_priority(&self) -> bool {
+        self.is_job() || self.is_around_job || self.is_leader
     }
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {

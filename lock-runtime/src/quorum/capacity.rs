@@ -1,4 +1,5 @@
-//! Admission control: an overloaded manager rejects new calls to protect the locks that it already holds.
+//! The limits of one manager, which rejects new calls to protect the locks that it already holds. The limits of the
+//! servers are handled in [`admission`](super::admission).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

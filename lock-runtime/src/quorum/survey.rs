@@ -35,7 +35,7 @@ impl Quorum {
     /// `tracks` is set, the nodes also report the next change. With `FirstNodeFirst`, only one node is asked, and
     /// stands in for the majority.
     pub(crate) async fn survey(
-        &self,
+        self: &Arc<Self>,
         request: &AcquireRequest,
         keys: &Arc<[Arc<str>]>,
         tracks: bool,
@@ -44,7 +44,7 @@ impl Quorum {
         let bytes = keys.iter().map(|key| key.len() + BYTES_PER_KEY).sum();
         let room = self.pacing.reserve_bytes(request.origin, bytes).await;
         let _room = room.ok_or_else(|| LockError::shutting_down(&request.key))?;
-        let _permit = self.begin_attempt(request).await?;
+        let _slot = self.begin_attempt(request).await?;
         let deadline = self.deadline();
         let ask = |position: usize| async move {
             let node = &self.nodes[position];

@@ -47,6 +47,8 @@ labels! {
         /// Enough nodes responded, but no client got a majority.
         Split = "split",
         Failed = "failed",
+        /// The attempt was rejected without a request, because the servers are overloaded.
+        Overloaded = "overloaded",
     }
 
     /// The outcome of a renewal.

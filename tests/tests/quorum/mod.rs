@@ -11,6 +11,7 @@ mod native_release;
 mod nodes_down;
 mod not_independent;
 mod nothing_left;
+mod overload;
 mod promoted_replica;
 mod releases;
 mod restarts;

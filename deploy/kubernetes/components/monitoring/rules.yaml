@@ -17,7 +17,7 @@ spec:
             severity: page
           annotations:
             summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of lock attempts fail to reach a quorum"
-            description: "At least five calls failed in the last five minutes because too few lock nodes responded in time. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
+            description: "At least five calls failed in the last five minutes because too few lock nodes responded in time, or the nodes were overloaded. They returned NoQuorum (503) without running their functions. Run lockctl check to see which nodes to repair."
             runbook_url: https://example.com/deploy/runbook.md#lockquorumfailing
         - alert: LockQuorumLost
           expr: count by (namespace, job) (instance:lock_node_votes:sum * 2 <= instance:lock_node_votes:count)
@@ -309,7 +309,7 @@ spec:
         - record: job:lock_quorum_failed:ratio_rate5m
           expr: |
             (
-              sum by (namespace, job) (rate(lock_quorum_attempts_total{outcome="failed"}[5m]))
+              sum by (namespace, job) (rate(lock_quorum_attempts_total{outcome=~"failed|overloaded"}[5m]))
               or
               0 * job:lock_quorum_attempts:rate5m
             )

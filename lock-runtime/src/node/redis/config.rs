@@ -73,12 +73,12 @@ impl ServerConfig {
         keys::fence(&self.votes_key())
     }
 
-    pub(super) fn timeouts(&self) -> Timeouts {
+    pub(super) fn timeouts(&self, handshake_timeout: Duration) -> Timeouts {
         Timeouts {
             request: self.node_timeout,
             silent: self.node_timeout.saturating_mul(2),
             // Longer than the handshake timeout, so that a stalled handshake reports its own error.
-            closed: self.connect_timeout().saturating_add(self.node_timeout),
+            closed: handshake_timeout.saturating_add(self.node_timeout),
         }
     }
 

@@ -5,6 +5,7 @@ mod proxy;
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use redis::{Pipeline, RedisConnectionInfo, RedisError, RedisResult, Value};
@@ -50,6 +51,17 @@ pub(super) struct History {
     first_seen: FirstSeen,
     pub(super) logged: RecentReasons,
     lookup: NameLookup,
+    /// Whether the last attempt to connect timed out.
+    was_silent: bool,
+}
+
+impl History {
+    /// After a pause, a server receives the handshakes of all clients at once. If they all gave up just as early again,
+    /// it would keep executing handshakes that no client waits for.
+    fn handshake_timeout(&self, config: &ServerConfig) -> Duration {
+        let factor = if self.was_silent { 2 } else { 1 };
+        config.connect_timeout().saturating_mul(factor)
+    }
 }
 
 pub(super) async fn open(
@@ -68,8 +80,12 @@ pub(super) async fn open(
             {
                 attempts += 1;
             }
-            Err(_) => return opened,
+            Err(cause) => {
+                history.was_silent = cause == DownCause::Silent;
+                return opened;
+            }
             Ok(_) => {
+                history.was_silent = false;
                 history.lookup.dialer.mark_responsive();
                 return opened;
             }
@@ -89,10 +105,11 @@ async fn open_once(
         Transport::connect(address, config.tls.as_ref(), &mut history.lookup, limit).await?;
     let evidence = transport.evidence();
     let opened = timeout(
-        limit,
+        history.handshake_timeout(config),
         run_handshake(transport, config, address, login, history, watches),
     )
     .await;
+    // The message names the first timeout, so that an outage is logged with one reason.
     let late = || DownCause::Silent.because(format!("no answer to the handshake in {limit:.0?}"));
     let error = match opened.map_err(|_| late())? {
         Ok(opened) => return Ok(opened),
@@ -121,10 +138,10 @@ async fn run_handshake(
     let explain = |error: RedisError| explain(&error, &evidence, login);
     let pushed = Arc::clone(watches);
     let socket = transport.duplicate();
-    let (connection, mut driver) =
-        Connection::new(transport, config.timeouts(), move |kind, data| {
-            pushed.handle_push(&kind, &data);
-        });
+    let timeouts = config.timeouts(history.handshake_timeout(config));
+    let (connection, mut driver) = Connection::new(transport, timeouts, move |kind, data| {
+        pushed.handle_push(&kind, &data);
+    });
     connection.share_socket(socket);
     let (pipeline, required) = handshake_commands(config, login);
     let asking = pin!(connection.send_all(&pipeline));

@@ -256,6 +256,13 @@ pub(crate) fn slot(key: &str) -> u16 {
     crc16(0, tag(key).unwrap_or(key).as_bytes()) % SLOTS
 }
 
+/// Returns the [`slot`] of `key` with this prefix, without allocating for a key of ordinary length.
+pub(super) fn slot_with_prefix(prefix: &str, key: &str) -> u16 {
+    let mut joined = smallvec::SmallVec::<[u8; 256]>::from_slice(prefix.as_bytes());
+    joined.extend_from_slice(key.as_bytes());
+    slot(str::from_utf8(&joined).unwrap_or(key))
+}
+
 /// Computes CRC-16/XMODEM, the hash of Redis Cluster. `before` is the CRC of any preceding bytes, or 0.
 fn crc16(before: u16, bytes: &[u8]) -> u16 {
     bytes.iter().fold(before, |crc, byte| {

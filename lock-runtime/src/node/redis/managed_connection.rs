@@ -20,7 +20,7 @@ use super::sentinel::Group;
 use super::server::Server;
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::watch::Watches;
-use crate::node::{Deadline, Health, NodeError};
+use crate::node::{Deadline, Health, Lag, NodeError};
 use crate::telemetry::{NodeState, report};
 use crate::util::time::Backoff;
 
@@ -45,18 +45,25 @@ pub(super) struct ManagedConnection {
 #[derive(Clone)]
 enum State {
     /// The first connection attempt, or the first one after a lost connection, has not finished yet.
-    Connecting,
+    Connecting {
+        since: std::time::Instant,
+    },
     Ready(Arc<Server>),
     /// The last connection attempt failed. Retries continue in the background.
     Down(ConnectError),
 }
 
 impl State {
+    fn connecting() -> Self {
+        let since = std::time::Instant::now();
+        Self::Connecting { since }
+    }
+
     /// Returns whether callers should wait for a new connection. That includes `Ready` with a closed connection,
     /// because a caller can see the failure and retry before the state changes.
     fn is_connecting(&self) -> bool {
         match self {
-            Self::Connecting => true,
+            Self::Connecting { .. } => true,
             Self::Ready(server) => server.connection.is_closed(),
             Self::Down(_) => false,
         }
@@ -67,7 +74,7 @@ impl ManagedConnection {
     /// Spawns a task that keeps the server connected until the returned value is dropped.
     pub(super) fn new(config: ServerConfig) -> Arc<Self> {
         let config = Arc::new(config);
-        let (sender, state) = watch::channel(State::Connecting);
+        let (sender, state) = watch::channel(State::connecting());
         let connecting = keep_connected(Arc::clone(&config), sender);
         config.drivers.spawn(connecting);
         Arc::new(Self {
@@ -103,13 +110,25 @@ impl ManagedConnection {
         }
     }
 
+    pub(super) fn lag(&self) -> Option<Lag> {
+        match &*self.state.borrow() {
+            State::Ready(server) if server.guard.votes().is_ok() => server.connection.lag(),
+            // Requests wait for the handshake, as they would behind any other request.
+            State::Connecting { since } => Some(Lag {
+                oldest: Some(*since),
+                ..Lag::default()
+            }),
+            State::Ready(_) | State::Down(_) => None,
+        }
+    }
+
     /// Returns the connected server without waiting. The error is `None` while connecting, or else the last attempt's
     /// failure.
     pub(super) fn try_server(&self) -> Result<Arc<Server>, Option<NodeError>> {
         match &*self.state.borrow() {
             State::Ready(server) if !server.connection.is_closed() => Ok(Arc::clone(server)),
             State::Down(error) => Err(Some(error.clone().into())),
-            State::Ready(_) | State::Connecting => Err(None),
+            State::Ready(_) | State::Connecting { .. } => Err(None),
         }
     }
 
@@ -122,7 +141,7 @@ impl ManagedConnection {
             Ok(Ok(state)) => match &*state {
                 State::Ready(server) => Ok(Arc::clone(server)),
                 State::Down(error) => Err(error.clone()),
-                State::Connecting => Err(NOT_CONNECTED.into()),
+                State::Connecting { .. } => Err(NOT_CONNECTED.into()),
             },
             Ok(Err(_)) => Err("the lock manager has stopped".into()),
             Err(_) => Err(NOT_CONNECTED.into()),
@@ -263,7 +282,7 @@ async fn serve(
         }),
     ];
     let (reason, ..) = select_all(reasons).await;
-    state.send_replace(State::Connecting);
+    state.send_replace(State::connecting());
     running.stop().await;
     reason
 }

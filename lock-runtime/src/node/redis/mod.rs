@@ -44,8 +44,9 @@ use tokio::time::timeout_at;
 
 use super::connect_error::ConnectError;
 use super::{
-    Action, Answer, Deadline, ForceReleaseRequest, Health, Holder, KeyState, Node, NodeCommand,
-    NodeError, Pending, RefusalKind, ReplyTo, Scan, Survey, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Health, Holder, KeyState, Lag, Node,
+    NodeCommand, NodeError, Pending, RefusalKind, ReplyTo, Scan, ShardId, Survey, VotingState,
+    WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
 use admin::facts::{Diagnosis, ServerFound};
@@ -251,6 +252,20 @@ impl Node for RedisNode {
         match &self.servers {
             Servers::One(server) => server.health(),
             Servers::Cluster(cluster) => cluster.health(key),
+        }
+    }
+
+    fn shard(&self, prefix: &str, key: &str) -> ShardId {
+        match &self.servers {
+            Servers::One(_) => ShardId::default(),
+            Servers::Cluster(cluster) => cluster.shard(keys::slot_with_prefix(prefix, key)),
+        }
+    }
+
+    fn lag(&self, shard: ShardId) -> Option<Lag> {
+        match &self.servers {
+            Servers::One(server) => server.lag(),
+            Servers::Cluster(cluster) => cluster.lag(shard),
         }
     }
 

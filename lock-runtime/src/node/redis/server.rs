@@ -26,6 +26,8 @@ use crate::node::{
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
 
+const NO_EARLIER_ANSWER: &str = "no answer to an earlier request";
+
 /// A connection that has completed its handshake, and what is known about its server. Each reconnect creates a new one.
 pub(super) struct Server {
     pub(super) config: Arc<ServerConfig>,
@@ -120,31 +122,35 @@ impl Server {
         self.login.locked()
     }
 
-    /// Fails if the request should not be sent because the server is unresponsive or abstains. The first attempt at a
-    /// release is always sent, because it must follow its acquire.
+    /// Fails if the request should not be sent because the server is behind, is unresponsive or abstains.
     fn check_sendable(&self, request: &NodeCommand) -> Result<(), NodeError> {
-        let (needs_vote, needs_answer) = match request.action {
-            Action::Acquire { .. } | Action::ReadOwner => (true, true),
-            Action::Renew { .. } | Action::RaiseFence(_) | Action::Mark { .. } => (false, true),
-            // Always send `Unmark`, because its `Mark` may still be pending on this connection.
-            Action::Unmark(_) => (false, false),
-            // Skip a retry if the server is unresponsive, because the first release may still be pending on this
-            // connection.
-            Action::Release { is_retry, .. } => (false, is_retry),
-        };
-        if needs_answer {
-            self.check_responsive()?;
+        match request.action {
+            Action::Acquire { .. } | Action::ReadOwner => {
+                self.check_caught_up()?;
+                self.guard.votes()
+            }
+            Action::Renew { .. } | Action::RaiseFence(_) | Action::Mark { .. } => {
+                self.check_responsive()
+            }
+            // The first copy of the release may still be pending on this connection.
+            Action::Release { is_retry: true, .. } => self.check_caught_up(),
+            // These must follow their acquire or `Mark`, which may still be pending on this connection.
+            Action::Release { .. } | Action::Unmark(_) => Ok(()),
         }
-        if needs_vote {
-            self.guard.votes()?;
+    }
+
+    /// Fails while the server is still working on a request that has timed out, because more would lengthen its queue.
+    fn check_caught_up(&self) -> Result<(), NodeError> {
+        if self.connection.has_overdue() {
+            return Err(NodeError::silent(NO_EARLIER_ANSWER));
         }
-        Ok(())
+        self.check_responsive()
     }
 
     /// Fails if the server has stopped responding to earlier requests.
     pub(super) fn check_responsive(&self) -> Result<(), NodeError> {
         if self.connection.is_silent() {
-            return Err(NodeError::silent("no answer to an earlier request"));
+            return Err(NodeError::silent(NO_EARLIER_ANSWER));
         }
         Ok(())
     }

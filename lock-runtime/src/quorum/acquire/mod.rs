@@ -12,8 +12,7 @@ mod second_attempt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::SemaphorePermit;
-
+use super::admission::Slot;
 use super::rules::votes::Decision;
 use super::startup::bootstrap;
 use super::{Grant, NotAcquired, Quorum};
@@ -98,7 +97,7 @@ impl Quorum {
                 let acquired = if let Some(Lookup::Result(_)) = request.lookup {
                     Box::pin(self.acquire_or_read_result(request, strategy)).await
                 } else {
-                    let _permit = self.begin_attempt(request).await?;
+                    let _slot = self.begin_attempt(request).await?;
                     self.dispatch(request, strategy).await
                 };
                 match (acquired, pending_release.take()) {
@@ -112,17 +111,16 @@ impl Quorum {
     }
 
     pub(super) async fn begin_attempt(
-        &self,
+        self: &Arc<Self>,
         request: &AcquireRequest,
-    ) -> Result<SemaphorePermit<'_>, LockError> {
-        let permit = self.pacing.reserve_attempt(request.origin).await;
-        let permit = permit.ok_or_else(|| LockError::shutting_down(&request.key))?;
+    ) -> Result<Slot, LockError> {
+        let slot = self.wait_for_slot(request).await?;
         // A lock that is acquired to retry storing a result is not renewed, so it needs no renewal capacity.
         if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
             self.capacity.check_renewals(&request.key)?;
         }
         self.backlogs.send_now(&request.key);
-        Ok(permit)
+        Ok(slot)
     }
 
     /// Acquires the lock so that an operator can clear what is stored for its key.
@@ -137,6 +135,7 @@ impl Quorum {
         let request = AcquireRequest {
             fence_count: 1,
             lookup: Some(lookup),
+            has_priority: true,
             ..AcquireRequest::new(key, TTL.min(max_ttl))
         };
         let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
@@ -149,8 +148,8 @@ impl Quorum {
     }
 }
 
-/// The time to allow for an attempt, including the tie-break after a split vote. It is not enforced: pacing or extra
-/// rounds, such as for a fencing token, can make an attempt take longer.
+/// The time to allow for an attempt, including the tie-break after a split vote. It is not enforced: a wait for admission
+/// or extra rounds, such as for a fencing token, can make an attempt take longer.
 pub(crate) fn longest_attempt(node_timeout: Duration) -> Duration {
     node_timeout.saturating_mul(contention::TIE_BREAK_TIMEOUT_FACTOR + 3)
 }

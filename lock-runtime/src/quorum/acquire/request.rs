@@ -19,6 +19,9 @@ pub(crate) struct AcquireRequest {
     /// The last-run record or stored result that the nodes look up first, to see whether the work is already done.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
+    /// Whether the attempt goes ahead of new calls and is never rejected if the servers are overloaded. This is for
+    /// jobs, leaders, operators and calls that have already used the servers. [`Origin::Running`] implies it.
+    pub(crate) has_priority: bool,
     /// Receives a busy lock's remaining TTL. Set for a single-key call's last attempt if the lock is likely to be busy.
     pub(crate) remaining: Option<Remaining>,
     pub(crate) result_limit: Option<Arc<ResultLimit>>,
@@ -44,6 +47,7 @@ impl AcquireRequest {
             fence_count: 0,
             lookup: None,
             origin: Origin::New,
+            has_priority: false,
             remaining: None,
             result_limit: None,
             held_as: None,

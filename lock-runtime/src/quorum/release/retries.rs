@@ -199,6 +199,11 @@ impl Task {
                 let ReleaseCollector {
                     releasing, weight, ..
                 } = &retry.release.collector;
+                if releasing.success.is_none() && !releasing.owner.sent_to.contains(self.node) {
+                    // The node has executed an earlier copy, whose response arrived after the timeout.
+                    self.confirm(&retry);
+                    continue;
+                }
                 room = room.saturating_sub(*weight);
                 let (reply, answer) = ReplyTo::future(self.node);
                 self.quorum.nodes[self.node].send(&releasing.request(true), reply);
@@ -208,14 +213,18 @@ impl Task {
         let mut has_confirmed = false;
         for (retry, answer) in sent {
             if let Ok(Ok(_)) = answer.await {
-                retry.missing.fetch_sub(1, Ordering::Relaxed);
-                self.quorum.lifecycle.count_executed_release();
+                self.confirm(&retry);
                 has_confirmed = true;
             } else {
                 self.queue().locked().retries.push_back(retry);
             }
         }
         has_confirmed
+    }
+
+    fn confirm(&self, retry: &Retry) {
+        retry.missing.fetch_sub(1, Ordering::Relaxed);
+        self.quorum.lifecycle.count_executed_release();
     }
 
     fn queue(&self) -> &Mutex<Queue> {

@@ -99,7 +99,10 @@ impl Quorum {
         key: &LockKey,
         max_ttl: Duration,
     ) -> Result<Grant, LockError> {
-        let request = AcquireRequest::new(&RERUNS_LOCK.into(), LOCK_TTL.min(max_ttl));
+        let request = AcquireRequest {
+            has_priority: true,
+            ..AcquireRequest::new(&RERUNS_LOCK.into(), LOCK_TTL.min(max_ttl))
+        };
         let mut attempts = 1..MAX_LOCK_ATTEMPTS;
         loop {
             match self.acquire(&request, Strategy::AllAtOnce).await {

@@ -51,7 +51,8 @@ impl Quorum {
             request.result_limit = Some(ResultLimit::new(ResultLimit::SMALL_BYTES.max(large)));
             let bytes = self.pacing.reserve_bytes(request.origin, large).await;
             let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&request.key))?;
-            let _permit = self.begin_attempt(&request).await?;
+            let _slot = self.begin_attempt(&request).await?;
+            request.has_priority = true;
             let outcome = match request.lookup {
                 Some(Lookup::Result(ResultLookup::First { .. })) => {
                     self.acquire_and_settle(&request, strategy).await

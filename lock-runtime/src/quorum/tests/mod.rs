@@ -43,6 +43,7 @@ macro_rules! not_used {
     };
 }
 
+mod admission;
 mod bursts;
 mod storm;
 

@@ -217,6 +217,7 @@ fn check_events(recorder: &TraceRecorder) {
     assert!(events_with_key > 0, "no event at the level DEBUG has a key");
     for message in [
         "lock not acquired: too many lock nodes are unavailable",
+        "lock not acquired: the lock nodes are overloaded",
         "lock refused",
         "lock renewal failed, retrying",
         "lock renewed again",

@@ -3,6 +3,7 @@
 use crate::operators::telemetry::metrics_recorder::{self, counter};
 use crate::operators::telemetry::trace_recorder::TraceRecorder;
 use axum_core::response::IntoResponse;
+use futures_util::future::select_all;
 use lock_runtime::{LockError, LockManager, LockRequest, OnLost, distributed_lock};
 use lock_tests::{
     DEADLINE, Fleet, Mode, Proxy, dropped_after, eventually, eventually_async, ready,
@@ -42,6 +43,7 @@ pub(crate) async fn run_everything() -> (TraceRecorder, Vec<String>) {
     scenario.outcomes_of_calls().await;
     scenario.renewals_and_losses().await;
     scenario.full_node().await;
+    scenario.overload().await;
     scenario.outages().await;
     scenario.shutdown().await;
     without_manager().await;
@@ -219,6 +221,33 @@ impl Scenario {
         for server in self.fleet.servers() {
             let _: u64 = server.command(&["DEL", &key]);
         }
+    }
+
+    /// Keeps more calls going than the connections can carry, until one is rejected.
+    async fn overload(&self) {
+        let locks = manager(&self.fleet, SHORT_NODE_TIMEOUT * 3).await;
+        for proxy in self.fleet.proxies() {
+            proxy.set(Mode::Bandwidth(20_000));
+        }
+        let callers = (0..64).map(|caller| {
+            let request = locks.lock(key(&format!("surge:{caller}"))).name("surge");
+            Box::pin(async move {
+                loop {
+                    let error = request.clone().ttl(LONG).run(async |_| ()).await.err();
+                    if error.is_some_and(|it| it.to_string().contains("nodes are overloaded")) {
+                        return;
+                    }
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            })
+        });
+        let rejection = tokio::time::timeout(DEADLINE * 2, select_all(callers)).await;
+        drop(rejection.expect("a call is rejected"));
+        for proxy in self.fleet.proxies() {
+            proxy.set(Mode::Pass);
+        }
+        locks.shutdown(Duration::ZERO).await;
+        ready(&self.locks).await;
     }
 
     async fn renewals_and_losses(&self) {

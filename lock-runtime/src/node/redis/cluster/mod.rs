@@ -23,7 +23,7 @@ use super::keys;
 use super::keys::SLOTS;
 use super::managed_connection::ManagedConnection;
 use crate::node::connect_error::ConnectError;
-use crate::node::{Deadline, Health, NodeError};
+use crate::node::{Deadline, Health, Lag, NodeError, ShardId};
 use crate::telemetry::{RecentReasons, report};
 use crate::util::time::Backoff;
 use survey::ClusterView;
@@ -97,6 +97,21 @@ impl Cluster {
     pub(super) fn health(&self, key: &str) -> Health {
         let owner = self.known.borrow().owner(keys::slot(key));
         owner.map_or(Health::Unavailable, |server| server.health())
+    }
+
+    /// Identifies the shard that owns `slot` by [one of its slots](Shard::slot).
+    pub(super) fn shard(&self, slot: u16) -> ShardId {
+        let known = self.known.borrow();
+        let shard = known.owner(slot).and_then(|owner| {
+            let mut shards = known.shards.iter();
+            shards.find(|shard| Arc::ptr_eq(&shard.server, &owner))
+        });
+        ShardId(shard.and_then(|shard| shard.slot).unwrap_or_default())
+    }
+
+    pub(super) fn lag(&self, ShardId(slot): ShardId) -> Option<Lag> {
+        let owner = self.known.borrow().owner(slot);
+        owner?.lag()
     }
 
     /// Returns the server that owns `slot`, waiting for the first slot map if necessary.

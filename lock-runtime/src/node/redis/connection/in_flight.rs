@@ -10,6 +10,7 @@ use redis::{ErrorKind, RedisError, RedisResult, Value};
 use tokio::time::Instant;
 
 use super::{Caller, Outbox, Shared};
+use crate::node::Action;
 
 pub(super) struct InFlight {
     shared: Arc<Shared>,
@@ -18,6 +19,8 @@ pub(super) struct InFlight {
     /// The number of callers at the front that need no further deadline check, because they have no deadline or have
     /// already timed out.
     checked: usize,
+    /// The number of callers at the front, up to the last one that has timed out.
+    overdue: usize,
     /// The responses collected so far for the first caller, if it expects several.
     answers: Vec<Value>,
     /// True until the connection's first caller, the handshake, has received all its responses.
@@ -30,6 +33,7 @@ impl InFlight {
             shared,
             callers: VecDeque::new(),
             checked: 0,
+            overdue: 0,
             answers: Vec::new(),
             is_handshake: true,
         }
@@ -62,6 +66,11 @@ impl InFlight {
         }
         self.is_handshake = false;
         self.checked = self.checked.saturating_sub(1);
+        if self.overdue == 1 {
+            self.shared.has_overdue.store(false, Ordering::Relaxed);
+        }
+        self.overdue = self.overdue.saturating_sub(1);
+        self.shared.lag.record_response(std::time::Instant::now());
         let caller = self.callers.pop_front();
         self.shared
             .in_flight
@@ -81,7 +90,14 @@ impl InFlight {
                 // The caller may have stopped waiting.
                 drop(caller.send(Ok(mem::take(&mut self.answers))));
             }
-            Some(Caller::Discard { .. }) => self.answers.clear(),
+            Some(Caller::Discard { release, .. }) => {
+                if let Some((owner, node)) = release
+                    && has_released(self.answers.first(), &value)
+                {
+                    owner.sent_to.clear(node);
+                }
+                self.answers.clear();
+            }
             None => return Err((ErrorKind::Parse, "an answer without a request").into()),
         }
         Ok(())
@@ -96,10 +112,16 @@ impl InFlight {
                 if deadline.at() > now {
                     return Some(deadline.at());
                 }
+                let is_release = matches!(queued.request.action, Action::Release { .. });
+                let release =
+                    is_release.then(|| (Arc::clone(&queued.request.owner), queued.reply.node()));
                 let placeholder = Caller::Discard {
                     answers: caller.answers(),
                     result_bytes: caller.result_bytes(),
+                    release,
                 };
+                self.overdue = self.checked + 1;
+                self.shared.has_overdue.store(true, Ordering::Relaxed);
                 if let Caller::Lock(server, queued) = mem::replace(caller, placeholder) {
                     server.read(queued, Err(deadline.missed()));
                 }
@@ -130,5 +152,14 @@ impl InFlight {
         for caller in self.callers.drain(..).chain(queued) {
             caller.fail(error);
         }
+    }
+}
+
+/// Whether the responses to a release prove that nothing is left to release. `native` is the response to `DELEX` or
+/// `DELIFEQ`, which leave the tombstone of a forced release in place.
+fn has_released(native: Option<&Value>, last: &Value) -> bool {
+    match native {
+        Some(deleted) => *deleted == Value::Int(1),
+        None => matches!(last, Value::Int(_)),
     }
 }

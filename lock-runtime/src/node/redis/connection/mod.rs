@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::commands::encoder::Packed;
-use crate::node::{Action, NodeCommand, NodeError, ReplyTo};
+use crate::node::{Action, Lag, LagMeter, NodeCommand, NodeError, Ownership, ReplyTo};
 use crate::util::mutex::Locked;
 
 pub(crate) use address::Address;
@@ -122,6 +122,10 @@ struct Shared {
     driver: AtomicWaker,
     is_silent: AtomicBool,
     is_closed: AtomicBool,
+    /// Whether a request has timed out, and its response is still outstanding.
+    has_overdue: AtomicBool,
+    /// Has one entry for each [`Caller`] that awaits a response.
+    lag: LagMeter,
     /// The number of callers that the task has taken from the outbox and that still await a response.
     in_flight: AtomicUsize,
     /// An upper bound on the bytes of large stored results that are still outstanding. Once it reaches
@@ -157,6 +161,8 @@ enum Caller {
     Discard {
         answers: usize,
         result_bytes: usize,
+        /// For a release that timed out, its owner and node. A late response makes resending it unnecessary.
+        release: Option<(Arc<Ownership>, usize)>,
     },
 }
 
@@ -171,7 +177,10 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            lag: LagMeter::new(timeouts.request),
+            ..Shared::default()
+        });
         let driver = task::run(socket, Arc::clone(&shared), timeouts, on_push);
         (Self(shared), driver)
     }
@@ -218,15 +227,18 @@ impl Connection {
         let mut needs_task = outbox.bytes.is_empty();
         if request.is_asking {
             outbox.bytes.extend(b"*1\r\n$6\r\nASKING\r\n");
-            outbox.callers.push_back(Caller::Discard {
+            let asking = Caller::Discard {
                 answers: 1,
                 result_bytes: 0,
-            });
+                release: None,
+            };
+            self.0.add_caller(&mut outbox, asking);
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
         outbox.bytes.extend_from_slice(command);
-        outbox.callers.push_back(Caller::Lock(server, request));
+        self.0
+            .add_caller(&mut outbox, Caller::Lock(server, request));
         if before == 0 && needs_task && !outbox.expects_burst && outbox.write() {
             needs_task = !outbox.has_timer;
         }
@@ -266,7 +278,8 @@ impl Connection {
         } else {
             let is_idle = outbox.bytes.is_empty();
             outbox.bytes.extend(packed);
-            outbox.callers.push_back(Caller::Commands(sender, count));
+            self.0
+                .add_caller(&mut outbox, Caller::Commands(sender, count));
             drop(outbox);
             if is_idle {
                 self.0.driver.wake();
@@ -278,6 +291,16 @@ impl Connection {
     /// Returns whether the server has sent nothing for [`Timeouts::silent`] while a response was outstanding.
     pub(super) fn is_silent(&self) -> bool {
         self.0.is_silent.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the server has yet to respond to a request that has timed out.
+    pub(super) fn has_overdue(&self) -> bool {
+        self.0.has_overdue.load(Ordering::Relaxed)
+    }
+
+    /// Returns how far the server is behind, or `None` if the connection is silent.
+    pub(super) fn lag(&self) -> Option<Lag> {
+        (!self.is_silent()).then(|| self.0.lag.read())
     }
 
     /// Returns whether the connection is closed. The flag is set before any request fails for that reason.
@@ -330,6 +353,12 @@ impl Caller {
 impl Shared {
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
         self.outbox.locked()
+    }
+
+    fn add_caller(&self, outbox: &mut Outbox, caller: Caller) {
+        // Bypass tokio's clock, which may differ between the caller's runtime and the manager's.
+        self.lag.record_request(std::time::Instant::now());
+        outbox.callers.push_back(caller);
     }
 
     fn unanswered(&self, outbox: &Outbox) -> usize {

@@ -23,7 +23,11 @@ pub(super) async fn detect_twemproxy(
     let dialer = mem::take(&mut lookup.dialer);
     let transport = Transport::connect(address, config.tls.as_ref(), lookup, limit).await;
     lookup.dialer = dialer;
-    let (connection, driver) = Connection::new(transport.ok()?, config.timeouts(), |_, _| {});
+    let (connection, driver) = Connection::new(
+        transport.ok()?,
+        config.timeouts(config.connect_timeout()),
+        |_, _| {},
+    );
     let asking = pin!(async {
         let pong = connection
             .send(&redis::cmd("PING"))

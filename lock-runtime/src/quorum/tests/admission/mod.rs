@@ -1,0 +1,296 @@
+//! Tests which attempts of one manager wait and which are rejected. The clock is paused, so all durations are exact.
+//! The simulation tests whole fleets.
+
+mod server;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::poll;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, advance, sleep};
+
+use crate::manager::ManagerInner;
+use crate::node::Node;
+use crate::quorum::{Fences, Quorum};
+use crate::runtime::Runtime;
+use crate::{LockError, LockManager};
+use server::{NODE_TIMEOUT, OTHER_SHARD, Server, State};
+
+const TTL: Duration = Duration::from_secs(30);
+
+const fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+struct World {
+    servers: [Arc<Server>; 3],
+    locks: LockManager,
+}
+
+impl World {
+    async fn new() -> Self {
+        let servers = std::array::from_fn(Server::new);
+        let nodes = servers
+            .iter()
+            .map(|server| -> Arc<dyn Node> { Arc::clone(server) as _ });
+        let runtime = Runtime::of_caller();
+        let quorum = Quorum::new(
+            nodes.collect(),
+            NODE_TIMEOUT,
+            "",
+            Fences::default(),
+            runtime,
+        );
+        let inner = Arc::new(ManagerInner::new(quorum, TTL));
+        let world = Self {
+            servers,
+            locks: LockManager { inner },
+        };
+        world.call("first").await.expect("the servers are healthy");
+        world
+    }
+
+    /// Changes the first shard of this many servers.
+    fn change(&self, servers: usize, change: impl Fn(&mut State)) {
+        for server in &self.servers[..servers] {
+            change(&mut server.shards[0].state.lock().unwrap());
+        }
+    }
+
+    fn pause(&self, time: Duration) {
+        self.change(3, |state| state.free_at = Instant::now() + time);
+    }
+
+    fn acquires(&self) -> usize {
+        self.servers[0].shards[0].state.lock().unwrap().acquires
+    }
+
+    fn call(&self, key: &str) -> impl Future<Output = Result<(), LockError>> + use<> {
+        let request = self.locks.lock(key.to_owned()).ttl(TTL);
+        async { request.acquire().await.map(drop) }
+    }
+
+    /// Starts this many calls at once, and returns how many of them fail.
+    async fn batch(&self, calls: usize) -> usize {
+        let calls = (0..calls).map(|number| self.call(&format!("batch:{number}")));
+        let results = calls.collect::<JoinSet<_>>().join_all().await;
+        results.iter().filter(|result| result.is_err()).count()
+    }
+
+    /// Offers the first shard four times its capacity until the returned task is dropped.
+    async fn overload(&self) -> JoinSet<()> {
+        self.change(3, |state| state.cost = millis(2));
+        let locks = self.locks.clone();
+        let mut load = JoinSet::new();
+        load.spawn(async move {
+            for number in 0.. {
+                let request = locks.lock(format!("load:{number}")).ttl(TTL);
+                tokio::spawn(async { request.acquire().await.map(drop) });
+                sleep(millis(1)).await;
+            }
+        });
+        sleep(millis(3000)).await;
+        assert!(self.locks.inner.quorum.is_overloaded(&"load".into()));
+        load
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_just_after_a_pause_succeeds() {
+    for pause in [200, 400, 2000] {
+        let world = World::new().await;
+        world.pause(millis(pause));
+        let calls = (0..20).map(|number| tokio::spawn(world.call(&format!("paused:{number}"))));
+        let _calls: Vec<_> = calls.collect();
+        sleep(millis(pause)).await;
+        assert_eq!(world.batch(3000).await, 0, "after {pause} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_during_a_batch_fails_only_the_attempts_in_progress() {
+    let world = World::new().await;
+    world.pause(millis(400));
+    assert_eq!(world.batch(3000).await, 256);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_route_fails_no_call_and_the_window_opens_again() {
+    for distance in [60, 150, 240].map(millis) {
+        let world = World::new().await;
+        world.change(3, |state| state.distance = distance);
+        assert_eq!(world.batch(3000).await, 0, "at {distance:?}");
+        let began = Instant::now();
+        assert_eq!(world.batch(256).await, 0);
+        assert!(began.elapsed() < distance * 2, "at {distance:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_minority_delays_no_call() {
+    let world = World::new().await;
+    world.change(1, |state| state.cost = millis(50));
+    for _ in 0..10 {
+        let began = Instant::now();
+        assert_eq!(world.batch(256).await, 0);
+        assert_eq!(began.elapsed(), millis(1));
+        sleep(millis(200)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_that_keeps_stalling_rejects_no_call() {
+    let world = World::new().await;
+    world.change(3, |state| state.distance = millis(20));
+    let mut stalls = JoinSet::new();
+    stalls.spawn(async {
+        loop {
+            sleep(millis(70)).await;
+            advance(millis(120)).await;
+        }
+    });
+    assert_eq!(world.batch(1000).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_servers_fail_each_call_within_the_node_timeout() {
+    let world = World::new().await;
+    world.pause(millis(1000));
+    let calls = (0..10).map(async |number| {
+        sleep(millis(50) * number).await;
+        let began = Instant::now();
+        let error = world.call(&format!("k{number}")).await.unwrap_err();
+        assert!(error.to_string().contains("no answer in 250ms"), "{error}");
+        assert!(began.elapsed() <= NODE_TIMEOUT + millis(10));
+    });
+    join_all(calls).await;
+    assert_eq!(
+        world.acquires(),
+        3,
+        "one before, and two early in the pause"
+    );
+    sleep(millis(310)).await;
+    world.call("next").await.expect("the servers are back");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_rejects_new_calls_with_no_quorum() {
+    let world = World::new().await;
+    let _load = world.overload().await;
+    let calls = (0..20).map(|number| world.call(&format!("k{}", number % 10)));
+    let errors: Vec<_> = join_all(calls)
+        .await
+        .into_iter()
+        .filter_map(Result::err)
+        .collect();
+    let rejected: Vec<_> = errors.iter().filter(|error| !error.is_busy()).collect();
+    assert!(rejected.len() >= 5, "{errors:?}");
+    for error in rejected {
+        assert!(error.is_outage() && error.was_rejected(), "{error}");
+        assert!(
+            error.to_string().contains("nodes are overloaded"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_leaders_and_nested_calls_go_first_and_are_not_rejected() {
+    let world = World::new().await;
+    let locks = &world.locks;
+    let outer = locks.lock("outer").ttl(TTL).run(async |_| {
+        let _load = world.overload().await;
+        let calls = (0..300).map(|number| world.call(&format!("nested:{number}")));
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
+    });
+    outer.await.expect("it is held throughout");
+
+    let _load = world.overload().await;
+    let began = Instant::now();
+    let job = locks
+        .lock("job")
+        .every(TTL)
+        .run(async |_| Ok::<_, ()>(began.elapsed()));
+    let leader = locks.lead("leader").run(async |_| began.elapsed());
+    let (job, leader) = tokio::join!(job, leader);
+    assert!(job.unwrap().unwrap() < NODE_TIMEOUT);
+    assert!(leader.unwrap() < NODE_TIMEOUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_shard_does_not_delay_the_others() {
+    let world = World::new().await;
+    let _load = world.overload().await;
+    let began = Instant::now();
+    let calls = (0..200).map(|number| world.call(&format!("{OTHER_SHARD}{number}")));
+    assert!(join_all(calls).await.iter().all(Result::is_ok));
+    assert!(began.elapsed() <= millis(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_rejected_call_continues_without_redis() {
+    let world = World::new().await;
+    let inner = &world.locks.inner;
+    let was_granted = async |key: String| {
+        let mut options = world.locks.lock(key).ttl(TTL).options;
+        options.redis_is_optional = true;
+        let metrics = inner.meters.of("test");
+        let lease = inner.acquirer.acquire(options, &metrics, &mut 0).await;
+        lease.expect("it needs no node").inner().was_granted()
+    };
+    let _load = world.overload().await;
+    let calls = (0..50).map(|number| was_granted(format!("k{number}")));
+    assert!(join_all(calls).await.contains(&false));
+    assert!(was_granted(format!("{OTHER_SHARD}k")).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_future_that_is_not_polled_does_not_block_a_small_window() {
+    let world = World::new().await;
+    world.pause(millis(200));
+    world.call("slow").await.expect("in time");
+    let mut forgotten: Vec<_> = (0..4)
+        .map(|number| Box::pin(world.call(&format!("forgotten:{number}"))))
+        .collect();
+    for call in &mut forgotten {
+        assert!(poll!(call).is_pending());
+    }
+    let next = tokio::time::timeout(TTL, world.call("next")).await;
+    next.expect("it gets a slot").expect("free");
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_attempts_leave_nothing_behind() {
+    let world = World::new().await;
+    let quorum = &world.locks.inner.quorum;
+    sleep(millis(10)).await;
+    let (tasks, references) = (quorum.runtime.tasks(), Arc::strong_count(quorum));
+    world.pause(millis(200));
+    let slow = tokio::spawn(world.call("slow"));
+    sleep(millis(100)).await;
+    for number in 0..1000 {
+        assert!(poll!(pin!(world.call(&format!("dropped:{number}")))).is_pending());
+    }
+    slow.await.unwrap().expect("in time");
+    sleep(millis(100)).await;
+    assert_eq!(world.acquires(), 2);
+    assert_eq!(quorum.runtime.tasks(), tasks);
+    assert_eq!(Arc::strong_count(quorum), references);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_ends_the_wait_for_a_slot() {
+    let world = World::new().await;
+    world.pause(TTL);
+    let _slow = tokio::spawn(world.call("slow"));
+    sleep(millis(100)).await;
+    let mut waiting = pin!(world.call("waiting"));
+    assert!(poll!(&mut waiting).is_pending());
+    world.locks.inner.quorum.stop();
+    let began = Instant::now();
+    assert!(matches!(waiting.await, Err(LockError::ShuttingDown { .. })));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
