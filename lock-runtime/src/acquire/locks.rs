@@ -4,7 +4,8 @@
 //!    which avoids a split vote. One node cannot prove that a lock is busy, so the final attempt contacts all nodes, as
 //!    does an attempt whose result other local callers are waiting for.
 //! 2. **Choose how to request several keys.** The first attempt requests them in parallel, unless one is known to be
-//!    contended or the servers are overloaded. Otherwise they are requested in order. If one key fails, the others are released.
+//!    contended or the servers are overloaded. Otherwise they are requested in order. If one key fails, the others are
+//!    released.
 //! 3. **Send the requests.** [`Quorum::acquire`](crate::quorum::Quorum::acquire) resolves split votes, and retries a
 //!    round once after a connection reset or a stall of this process.
 //! 4. **Handle a failure.** The call ends if the work is already done or the error is specific to this request. For a
@@ -248,7 +249,7 @@ impl<'a> Locks<'a> {
             fence_count: tokens,
             lookup: options.lookup_at(turn.key()),
             origin: options.origin,
-            has_priority: holds_others || options.has_priority(),
+            has_priority: holds_others || options.has_priority() || turn.delays_priority_call(),
             remaining: self.remaining.clone(),
             ..AcquireRequest::new(turn.key(), options.ttl)
         };

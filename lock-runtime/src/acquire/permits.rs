@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::crowd::Crowd;
 use super::release_watch::ReleaseWatch;
 use super::wait::{Acquisition, Attempted, until_held};
-use super::{WaitingCaller, long_wait, new_queue};
+use super::{WaitingCaller, long_wait};
 use crate::error::LockError;
-use crate::local_queue::{PermitSet, Turn};
+use crate::local_queue::{LocalQueue, PermitSet, Turn};
 use crate::node::{PermitKeys, WaiterId};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, Vacancies};
 
@@ -47,7 +47,7 @@ impl WaitingCaller<'_> {
         let quorum = &self.acquirer.quorum;
         let origin = self.options.origin;
         let sets = &self.acquirer.sets;
-        let caller = sets.enter(&key, permits, || new_queue(quorum));
+        let caller = sets.enter(&key, permits, || LocalQueue::of(quorum));
         let first = async {
             let mut number = None;
             let first = self.wait_until_first(&caller.0, &mut number).await?;
@@ -236,7 +236,8 @@ impl Search<'_> {
         let key = self.caller.options.first_key();
         let mut request = AcquireRequest {
             origin: self.caller.options.origin,
-            has_priority: self.caller.options.has_priority(),
+            has_priority: self.caller.options.has_priority()
+                || self.turn.as_ref().is_some_and(Turn::delays_priority_call),
             ..AcquireRequest::new(&key, self.caller.options.ttl)
         };
         let others_wait = self.turn.as_ref().and_then(Turn::next_needs).is_some();

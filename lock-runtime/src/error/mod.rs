@@ -501,4 +501,4 @@ const LATE_CAUSE: &str = "; this process was stalled, or the ttl is too short";
 
 /// The suffix of a `NoQuorum` reason that identifies an attempt that admission control rejected.
 const OVERLOAD_CAUSE: &str =
-    "the lock nodes are overloaded, so no request was sent; retry later, or add Redis capacity";
+    "the lock nodes are overloaded, so the attempt was not sent; retry later, or add Redis capacity";

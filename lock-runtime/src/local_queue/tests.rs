@@ -17,6 +17,7 @@ use crate::util::time;
 
 const NEEDS: HandoverNeeds = HandoverNeeds {
     redis_is_optional: false,
+    has_priority: false,
     ttl: Duration::from_secs(8),
     fenced: false,
     alone: true,

@@ -22,6 +22,8 @@ pub(super) enum Group {
     LookingFor(Lookup),
     /// Callers with `redis = optional`, which can continue during an outage.
     WithoutRedis,
+    /// Callers that an overload must not reject. The caller with the turn borrows their priority.
+    Priority,
 }
 
 /// The waiters by sequence number, which reflects their arrival order.
@@ -39,6 +41,9 @@ impl Waiters {
         if waiter.needs.redis_is_optional {
             self.groups.insert((Group::WithoutRedis, number));
         }
+        if waiter.needs.has_priority {
+            self.groups.insert((Group::Priority, number));
+        }
         self.by_number.insert(number, waiter);
     }
 
@@ -52,6 +57,7 @@ impl Waiters {
         let waiter = self.by_number.remove(&number)?;
         self.groups.remove(&(Group::Overdue, number));
         self.groups.remove(&(Group::WithoutRedis, number));
+        self.groups.remove(&(Group::Priority, number));
         if let Some(lookup) = waiter.needs.lookup {
             self.groups.remove(&(Group::LookingFor(lookup), number));
         }
@@ -78,6 +84,25 @@ impl Waiters {
 
     pub(super) fn take_group(&mut self, group: Group) -> Vec<Waiter> {
         std::iter::from_fn(|| self.remove(self.first_of(group)?)).collect()
+    }
+
+    /// Takes the overdue callers that an overload would reject in the same way as the caller with the turn.
+    pub(super) fn take_rejected(&mut self) -> Vec<Waiter> {
+        let overdue = self
+            .groups
+            .range((Group::Overdue, 0)..=(Group::Overdue, u64::MAX));
+        let is_rejected = |number: &u64| {
+            let needs = self.by_number.get(number).map(|waiter| waiter.needs);
+            needs.is_some_and(|needs| !needs.has_priority && !needs.redis_is_optional)
+        };
+        let numbers: Vec<_> = overdue
+            .map(|(_, number)| *number)
+            .filter(is_rejected)
+            .collect();
+        numbers
+            .into_iter()
+            .filter_map(|number| self.remove(number))
+            .collect()
     }
 
     pub(super) fn take_from(&mut self, origin: Origin) -> Vec<Waiter> {

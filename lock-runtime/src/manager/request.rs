@@ -149,6 +149,7 @@ impl<R> LockRequest<R> {
     ///
     /// Callers on the same manager wait in a FIFO queue, and only the first contacts the nodes. It makes a final
     /// attempt at the deadline, so the call can return one `node_timeout` late, or about twelve after a split vote.
+    /// Slow or overloaded servers can also delay its attempts.
     #[doc(alias("timeout", "retry"))]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.options.wait = Some(wait);

@@ -46,10 +46,12 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// The longest round trip that does not count as slow.
+    /// The longest round trip that does not count as slow. A long route varies more than a short one, so twice the
+    /// baseline is always allowed if it is in time.
     pub(crate) fn target(&self, node_timeout: Duration) -> Duration {
-        let share = node_timeout.saturating_sub(self.baseline) / QUEUEING_SHARE_DIVISOR;
-        self.baseline.saturating_add(share.max(LATENCY_NOISE))
+        let spare = node_timeout.saturating_sub(self.baseline);
+        let allowed = (spare / QUEUEING_SHARE_DIVISOR).max(self.baseline.min(spare));
+        self.baseline.saturating_add(allowed.max(LATENCY_NOISE))
     }
 
     /// How long the oldest request has been waiting for its response.

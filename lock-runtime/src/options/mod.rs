@@ -172,9 +172,10 @@ impl LockOptions {
         self.schedule.is_some() || self.cron.is_some()
     }
 
-    /// Whether the call goes ahead of others if the servers are overloaded, because no client would retry it.
+    /// Whether the call goes ahead of others if the servers are overloaded, because it is part of a running function or
+    /// no client would retry it.
     pub(crate) fn has_priority(&self) -> bool {
-        self.is_job() || self.is_around_job || self.is_leader
+        self.origin == Origin::Running || self.is_job() || self.is_around_job || self.is_leader
     }
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {
@@ -238,6 +239,7 @@ impl LockOptions {
             fenced: self.fenced,
             origin: self.origin,
             redis_is_optional: self.redis_is_optional,
+            has_priority: self.has_priority(),
             // A lookup rules out a handover, because only the nodes can perform it.
             alone: self.keys.len() == 1 && self.lookup().is_none(),
             lookup: self.lookup_at(key),

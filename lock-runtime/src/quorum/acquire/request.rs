@@ -20,7 +20,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
     /// Whether the attempt goes ahead of new calls and is never rejected if the servers are overloaded. This is for
-    /// jobs, leaders, operators and calls that have already used the servers. [`Origin::Running`] implies it.
+    /// nested calls, jobs, leaders, operators and calls that have already used the servers.
     pub(crate) has_priority: bool,
     /// Receives a busy lock's remaining TTL. Set for a single-key call's last attempt if the lock is likely to be busy.
     pub(crate) remaining: Option<Remaining>,

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::rules::votes::Decision;
 use super::verdict::refusal;
-use super::{AcquireRequest, Origin, Quorum};
+use super::{AcquireRequest, Quorum};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Lag, ShardId};
@@ -52,8 +52,23 @@ enum Denied {
 }
 
 /// A manager's queues, by shard.
-#[derive(Debug, Default)]
-pub(super) struct Admission(Mutex<BTreeMap<ShardId, Queue>>);
+#[derive(Clone, Debug)]
+pub(crate) struct Admission(Opaque<Mutex<BTreeMap<ShardId, Queue>>>);
+
+impl Default for Admission {
+    fn default() -> Self {
+        Self(Opaque::new(Mutex::default()))
+    }
+}
+
+impl Admission {
+    /// Whether attempts are waiting because servers are slow.
+    pub(crate) fn is_limiting(&self) -> bool {
+        let queues = self.0.locked();
+        let mut queues = queues.values();
+        queues.any(|queue| queue.window.is_reduced() && queue.has_waiters())
+    }
+}
 
 /// The right to make one attempt. Dropping it lets the next one start.
 #[derive(Debug)]
@@ -73,7 +88,7 @@ impl Quorum {
             Some(wire_key) => self.shard("", wire_key),
             None => self.shard(&self.prefix, request.key.as_str()),
         };
-        let priority = if request.has_priority || request.origin == Origin::Running {
+        let priority = if request.has_priority {
             Priority::High
         } else {
             Priority::Normal

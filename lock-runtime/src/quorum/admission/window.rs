@@ -144,7 +144,7 @@ impl Window {
         let is_slow = sample.queueing > 1.0;
         if is_slow {
             self.cut(sample, now);
-            let is_new_episode = self.last_queueing <= 1.0 || sample.has_timed_out;
+            let is_new_episode = self.last_queueing <= 1.0;
             if is_new_episode && has_waiters && !self.has_stalled {
                 self.episodes = self.episodes.saturating_add(1);
             }
@@ -165,6 +165,9 @@ impl Window {
         self.limit = if self.limit > 1.0 {
             // Cutting the part of the limit that was not in use would have no effect.
             (self.limit.min(self.peak.into()) * share).max(1.0)
+        } else if sample.has_timed_out && !self.is_overloaded() {
+            // Spacing out attempts that only time out would delay the errors, and the first call after a recovery.
+            self.limit
         } else {
             (self.limit * share.max(DEEPEST_CUT_BELOW_ONE)).max(MIN_LIMIT)
         };

@@ -155,6 +155,7 @@ impl Grant {
                 fence_count: 1,
                 lookup: Some(Lookup::Result(ResultLookup::IgnoreResult)),
                 origin: Origin::Running,
+                has_priority: true,
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
                 ..AcquireRequest::new(&self.key, self.ttl)
             },

@@ -65,7 +65,17 @@ impl World {
     }
 
     fn acquires(&self) -> usize {
-        self.servers[0].shards[0].state.lock().unwrap().acquires
+        self.acquires_of("")
+    }
+
+    /// Counts the acquires that the first shard has received for the keys with this prefix.
+    fn acquires_of(&self, prefix: &str) -> usize {
+        let state = self.servers[0].shards[0].state.lock().unwrap();
+        state
+            .acquires
+            .iter()
+            .filter(|key| key.starts_with(prefix))
+            .count()
     }
 
     fn call(&self, key: &str) -> impl Future<Output = Result<(), LockError>> + use<> {
@@ -126,6 +136,29 @@ async fn a_longer_route_fails_no_call_and_the_window_opens_again() {
         let began = Instant::now();
         assert_eq!(world.batch(256).await, 0);
         assert!(began.elapsed() < distance * 2, "at {distance:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn distant_servers_with_varying_latency_reject_no_call() {
+    for (near, far) in [(100_u64, 165_u64), (150, 210), (200, 228)] {
+        let world = World::new().await;
+        world.change(3, |state| state.distance = millis(near));
+        for _ in 0..10 {
+            world.call("warm-up").await.expect("in time");
+        }
+        let mut calls = JoinSet::new();
+        for number in 0..1000 {
+            // Responses arrive in order, so the latency falls gradually.
+            let distance = far.saturating_sub(number % 60 * 3).max(near);
+            world.change(3, |state| state.distance = millis(distance));
+            calls.spawn(world.call(&format!("k{number}")));
+            sleep(millis(10)).await;
+        }
+        let began = Instant::now();
+        let failed = calls.join_all().await.into_iter().find_map(Result::err);
+        assert!(failed.is_none(), "{near} to {far} ms: {failed:?}");
+        assert!(began.elapsed() <= millis(far), "calls were queued");
     }
 }
 
@@ -221,6 +254,47 @@ async fn jobs_leaders_and_nested_calls_go_first_and_are_not_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_with_priority_does_not_inherit_a_rejection() {
+    let world = World::new().await;
+    let _load = world.overload().await;
+    let pairs = (0..20).map(async |number| {
+        let lock = || world.locks.lock(format!("k{number}")).ttl(TTL);
+        let job = lock().every(TTL).run(async |_| Ok::<_, ()>(()));
+        // The job arrives when the first call is already waiting for admission.
+        tokio::join!(biased; lock().run(async |_| ()), job)
+    });
+    let pairs = join_all(pairs).await;
+    assert!(pairs.iter().any(|(first, _)| first.is_err()));
+    for (first, job) in pairs {
+        assert!(job.is_ok() || first.is_ok(), "{job:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_behind_one_that_waits_for_admission_is_not_busy() {
+    let world = World::new().await;
+    let _load = world.overload().await;
+    let job = |key: String| {
+        let job = world.locks.lock(key).ttl(TTL).every(TTL);
+        job.run(async |_| Ok::<_, ()>(()))
+    };
+    let _ahead: JoinSet<_> = (0..1000)
+        .map(|number| job(format!("ahead:{number}")))
+        .collect();
+    sleep(millis(1)).await;
+    let began = Instant::now();
+    let (first, ()) = tokio::join!(biased; job("k".to_owned()), async {
+        let second = world.call("k").await;
+        assert!(world.acquires_of("k") > 0, "{second:?}");
+    });
+    first.unwrap().unwrap();
+    assert!(
+        began.elapsed() > millis(1500),
+        "the grace period was enough"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_overloaded_shard_does_not_delay_the_others() {
     let world = World::new().await;
     let _load = world.overload().await;
@@ -245,6 +319,24 @@ async fn only_a_rejected_call_continues_without_redis() {
     let calls = (0..50).map(|number| was_granted(format!("k{number}")));
     assert!(join_all(calls).await.contains(&false));
     assert!(was_granted(format!("{OTHER_SHARD}k")).await);
+
+    let pairs = (0..20).map(async |number| {
+        let key = format!("shared:{number}");
+        let optional = async {
+            let mut options = world.locks.lock(key.clone()).ttl(TTL).options;
+            options.redis_is_optional = true;
+            let metrics = inner.meters.of("test");
+            inner
+                .acquirer
+                .acquire(options, &metrics, &mut 0)
+                .await
+                .is_ok()
+        };
+        tokio::join!(biased; world.call(&key), optional)
+    });
+    for (first, has_continued) in join_all(pairs).await {
+        assert!(has_continued || first.is_ok(), "it inherited {first:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -34,7 +34,7 @@ pub(super) struct State {
     pub(super) distance: Duration,
     /// When the server will have executed all requests so far. A later time pauses it.
     pub(super) free_at: Instant,
-    pub(super) acquires: usize,
+    pub(super) acquires: Vec<Arc<str>>,
 }
 
 impl Server {
@@ -45,7 +45,7 @@ impl Server {
                 cost: Duration::ZERO,
                 distance: Duration::from_millis(1),
                 free_at: Instant::now(),
-                acquires: 0,
+                acquires: Vec::new(),
             }),
         };
         Arc::new(Self {
@@ -69,7 +69,9 @@ impl Node for Server {
         shard.lag.record_request(Instant::now().into_std());
         let mut state = shard.state.lock().unwrap();
         state.free_at = state.free_at.max(Instant::now()) + state.cost;
-        state.acquires += usize::from(matches!(request.action, Action::Acquire { .. }));
+        if let Action::Acquire { .. } = request.action {
+            state.acquires.push(Arc::clone(&request.owner.key));
+        }
         let arrives = state.free_at + state.distance;
         drop(state);
         let answer = match request.action {
