@@ -8,8 +8,9 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::limits::{Limits, RowWait};
+use super::retry::TableLock;
 use super::statements::PING;
-use super::tries::{FirstStatements, TableLock, open};
+use super::tries::{FirstStatements, open};
 use super::{Database, DatabaseError, Session};
 use crate::error::LockError;
 use crate::key::LockKey;

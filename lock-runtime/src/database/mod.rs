@@ -20,6 +20,7 @@ pub(crate) mod locked_row;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
+mod retry;
 mod statements;
 pub(crate) mod table;
 mod tries;

@@ -7,6 +7,7 @@ use super::failure::{Cause, Step, missing_policy_error, to_lock_error};
 use super::limits::{
     Limits, RowWait, discard_on_timeout, sleep_for, timeout_error, wait_with_requeue, within,
 };
+use super::retry::{Attempt, Failure, Next, TableLock};
 use super::statements::{LACKS_POLICY, TAKE_TABLE_LOCK};
 use super::{Database, DatabaseError, Dialect, Session};
 use crate::error::LockError;
@@ -23,10 +24,6 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(5), Duration:
 /// The maximum backoff if the rows serve as the lock, as with `redis = optional`. Waiting for them is normal then, and
 /// later callers overtake one that backs off.
 const MAX_ROW_LOCK_BACKOFF: Duration = Duration::from_millis(20);
-
-/// The minimum time before serialization failures make a call check for locked rows, which can end it with `Busy`. This
-/// applies even if `wait` is shorter.
-const MIN_CONTENTION_WAIT: Duration = Duration::from_millis(500);
 
 /// Counts the calls in this process that are waiting for a connection: each holds a clone of the `Arc`.
 static CONNECTION_WAITERS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
@@ -50,17 +47,6 @@ pub(super) trait FirstStatements: Sync {
         table: &mut TableLock,
         row_wait: RowWait,
     ) -> impl Future<Output = Result<Self::Found, DatabaseError>> + Send;
-}
-
-/// What an attempt knows about table-level locks. PostgreSQL returns the same error for a locked table as for a locked
-/// row, but only a locked row means that another caller holds the key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TableLock {
-    Unknown,
-    /// The previous attempt may have been blocked by a lock, so this attempt checks whether the table is locked.
-    Suspected,
-    /// This attempt holds the table lock that writers share, so only row locks can still block it.
-    Shared,
 }
 
 impl TableLock {
@@ -131,64 +117,43 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
                 timeout_error(limit)
             }
         };
-        // 57014 is `query_canceled`: a `statement_timeout` may have interrupted a wait for a lock.
-        let is_cancelled = error.code.as_deref() == Some("57014") && statements.locks_rows();
-        let cause = if is_cancelled {
-            Cause::Aborted
-        } else {
-            Cause::of(&error)
-        };
-        let may_retry = match cause {
-            Cause::Contention | Cause::Locked | Cause::Aborted => {
-                // Roll back explicitly, because a driver may close a connection that is dropped in a transaction.
-                drop(discard_on_timeout(
-                    limits.with_timeout(session.rollback()).await,
-                    &mut session,
-                ));
-                true
+        let failure = match Cause::of(&error) {
+            // 57014 is `query_canceled`.
+            _ if error.code.as_deref() == Some("57014") && statements.locks_rows() => {
+                Failure::Cancelled
             }
-            // Retry if the attempt took a whole TTL. This future may not have been polled for that long, in which case
-            // PostgreSQL's idle timeout has closed the session.
-            Cause::Down => quorum.runtime.since(connected) >= limits.ttl,
-            Cause::ReadOnly => {
-                session.discard();
-                false
-            }
+            Cause::Down if quorum.runtime.since(connected) >= limits.ttl => Failure::Idle,
             Cause::NoPermission if has_row_security(limits, &mut session).await => {
                 return Err(missing_policy_error(key.clone(), &error));
             }
-            _ => false,
+            cause => Failure::Other(cause),
         };
+        if failure.needs_rollback() {
+            // Roll back explicitly, because a driver may close a connection that is dropped in a transaction.
+            let rollback = limits.with_timeout(session.rollback()).await;
+            drop(discard_on_timeout(rollback, &mut session));
+        } else if failure == Failure::Other(Cause::ReadOnly) {
+            session.discard();
+        }
         drop(session);
         let waited = quorum.runtime.since(began);
+        let attempt = Attempt {
+            failure,
+            table,
+            row_wait,
+            waited,
+            max_wait,
+            busy_after: limits.busy_after,
+        };
+        (table, only_checks_rows) = match attempt.next() {
+            Next::Busy => return Err(busy(key, waited, limits.ttl)),
+            Next::Fail => return Err(failed(error)),
+            Next::Retry {
+                table,
+                only_checks_rows,
+            } => (table, only_checks_rows),
+        };
         let left = max_wait.saturating_sub(waited);
-        let is_busy = |wait| match cause {
-            Cause::Locked => table == TableLock::Shared && (waited >= wait || left.is_zero()),
-            // The holder committed after this attempt took its snapshot, so the next attempt may find the rows free.
-            Cause::Contention => left.is_zero(),
-            _ => false,
-        };
-        if limits.busy_after.is_some_and(is_busy) {
-            return Err(busy(key, waited, limits.ttl));
-        }
-        // Neither a statement timeout nor repeated serialization failures show whether a row is locked now, so the next
-        // attempt checks that.
-        only_checks_rows =
-            is_cancelled || cause == Cause::Contention && waited >= wait.max(MIN_CONTENTION_WAIT);
-        let may_be_busy =
-            (cause == Cause::Locked || only_checks_rows) && limits.busy_after.is_some();
-        // Even after the deadline, retry to distinguish a locked row from a locked table, or a statement timeout from
-        // an outage.
-        let is_undecided = (may_be_busy && table == TableLock::Unknown)
-            || (is_cancelled && row_wait != RowWait::Minimal);
-        if !may_retry || left.is_zero() && !is_undecided {
-            return Err(failed(error));
-        }
-        table = if may_be_busy {
-            TableLock::Suspected
-        } else {
-            TableLock::Unknown
-        };
         sleep_for(quorum, backoff.next().min(left)).await;
     }
 }
