@@ -403,3 +403,6 @@ impl Dialect {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
