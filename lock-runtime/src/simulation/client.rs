@@ -10,11 +10,12 @@ use tokio::time::{Sleep, sleep_until};
 
 use super::clock::Clock;
 use super::network::Shared;
-use super::workload;
+use super::world::Task;
 
 #[derive(Debug)]
 pub(super) struct Client {
     number: usize,
+    pub(super) workers: usize,
     runtime: Runtime,
     clock: Clock,
     shared: Arc<Shared>,
@@ -23,15 +24,22 @@ pub(super) struct Client {
 
 impl Client {
     /// Spawns the workers. They start with the first [`run`](Self::run).
-    pub(super) fn new(number: usize, shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(
+        number: usize,
+        shared: &Arc<Shared>,
+        workers: impl FnOnce(Clock) -> Vec<Task>,
+    ) -> Self {
         let (clock, runtime) = Clock::with_runtime();
         let entered = runtime.enter();
-        for worker in workload::workers(number, clock, shared) {
+        let tasks = workers(clock);
+        let workers = tasks.len();
+        for worker in tasks {
             runtime.spawn(worker);
         }
         drop(entered);
         Self {
             number,
+            workers,
             runtime,
             clock,
             shared: Arc::clone(shared),

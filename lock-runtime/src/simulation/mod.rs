@@ -3,6 +3,7 @@
 //!
 //! The clients run this crate's real code, and only their nodes are simulated. Nodes crash, lose data and have
 //! inaccurate clocks. Connections delay messages, lose them and break. A client can be paused between any two tasks.
+//! In some worlds, the servers have a limited service rate, which [`overload`] exceeds.
 //!
 //! `LOCK_SEED=17` runs one seed per kind of world, and prints its complete log if it fails. `LOCK_SEED=0..100000` runs
 //! a range. Tests with fixed seeds ignore the variable.
@@ -15,6 +16,8 @@ mod coverage;
 mod jobs;
 mod network;
 mod node;
+mod overload;
+mod pipeline;
 mod recorder;
 mod results;
 mod rng;

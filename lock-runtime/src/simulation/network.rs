@@ -2,7 +2,9 @@
 //!
 //! A client can run in isolation until its next message arrives, because nothing else affects it. To know that time in
 //! advance, the network schedules both the execution of a request and the arrival of its response when the request is
-//! sent.
+//! sent. A server with a limited rate postpones both ([`service`]).
+
+mod service;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,11 +13,14 @@ use std::vec;
 
 use tokio::sync::oneshot;
 
+use super::pipeline::Reply;
 use super::recorder::Recorder;
 use super::rng::Rng;
-use super::scenario::{END, FAULTS_END, Scenario};
+use super::scenario::{FAULTS_END, Scenario};
 use super::server::{AnswerResult, ServerRequest, Subscription};
 use crate::node::watch::Watches;
+
+pub(super) use service::{CAPACITY, LimitedRate};
 
 /// The state shared by all parts of a simulated world.
 #[derive(Debug)]
@@ -36,24 +41,29 @@ impl Shared {
     }
 }
 
+/// A request that reaches a server, in the incarnation that the client was connected to.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) client: usize,
+    pub(super) node: usize,
+    pub(super) incarnation: usize,
+    pub(super) command: ServerRequest,
+    /// The arrival time of the response and the means to deliver it, or `None` if the response is lost.
+    pub(super) reply: Option<(u64, Reply)>,
+}
+
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A server executes a request, in the incarnation that the client was connected to.
-    Execute {
-        client: usize,
-        node: usize,
-        incarnation: usize,
-        request: ServerRequest,
-        /// The arrival time of the response and the channel to deliver it on, or `None` if the response is lost.
-        reply: Option<(u64, oneshot::Sender<AnswerResult>)>,
-    },
+    /// A request joins the queue of a server with a limited rate.
+    Enqueue(Request),
+    Execute(Request),
     /// The client receives the response to a request, or a connection error.
     Answer {
         client: usize,
         node: usize,
         attempt: u64,
         answer: AnswerResult,
-        reply: oneshot::Sender<AnswerResult>,
+        reply: Reply,
     },
     /// The client is notified that a lock has changed, provided that its connection is still open.
     Notification {
@@ -61,7 +71,9 @@ pub(super) enum Event {
         subscription: Subscription,
     },
     /// A paused client resumes.
-    Resume { client: usize },
+    Resume {
+        client: usize,
+    },
 }
 
 /// The connection of a client to a node.
@@ -92,8 +104,10 @@ pub(super) struct ClientStatus {
     /// The time at which the client was due to stop when it last set its timer.
     pub(super) runs_until: u64,
     pub(super) waker: Option<Waker>,
-    /// The arrival times of the messages on their way to the client.
+    /// The arrival times of the messages on their way to the client, earliest first.
     arrivals: Vec<u64>,
+    /// The end of the simulation.
+    end: u64,
     /// Start and end of the current or next pause.
     pause: Option<(u64, u64)>,
     later_pauses: vec::IntoIter<(u64, u64)>,
@@ -102,6 +116,7 @@ pub(super) struct ClientStatus {
 impl ClientStatus {
     fn new(scenario: &Scenario, client: usize) -> Self {
         let mut status = Self {
+            end: scenario.end,
             later_pauses: scenario.pauses[client].clone().into_iter(),
             ..Self::default()
         };
@@ -113,11 +128,24 @@ impl ClientStatus {
         self.pause = self.later_pauses.find(|(_, end)| *end > now);
     }
 
-    /// Returns the time of the client's next scheduled message or pause, or `END` if there is none.
+    /// Returns the time of the client's next scheduled message or pause, or the end of the simulation.
     fn next_event(&self) -> u64 {
-        let pause = self.pause.map(|(start, _)| start);
-        let events = self.arrivals.iter().copied().chain(pause);
-        events.min().unwrap_or(END)
+        match (self.arrivals.first(), self.pause) {
+            (Some(&arrival), Some((pause, _))) => arrival.min(pause),
+            (Some(&at), None) | (None, Some((at, _))) => at,
+            (None, None) => self.end,
+        }
+    }
+
+    fn add_arrival(&mut self, at: u64) {
+        let index = self.arrivals.partition_point(|arrival| *arrival <= at);
+        self.arrivals.insert(index, at);
+    }
+
+    fn remove_arrival(&mut self, at: u64) {
+        if let Ok(index) = self.arrivals.binary_search(&at) {
+            self.arrivals.remove(index);
+        }
     }
 }
 
@@ -130,6 +158,8 @@ pub(super) struct Network {
     event_count: u64,
     /// The connections, indexed by client and then by node.
     connections: Vec<Vec<Connection>>,
+    /// When each server with a limited rate will have executed the requests in its queue.
+    busy_until: Vec<u64>,
     pub(super) clients: Vec<ClientStatus>,
     pub(super) recorder: Recorder,
     /// The watched locks, indexed by client and then by node.
@@ -177,6 +207,7 @@ impl Network {
             rng: Rng::new(scenario.seed, 2),
             events: BTreeMap::new(),
             event_count: 0,
+            busy_until: vec![0; nodes],
             connections: (0..clients)
                 .map(|_| (0..nodes).map(|_| Connection::default()).collect())
                 .collect(),
@@ -207,7 +238,7 @@ impl Network {
             let status = &self.clients[*client];
             let pauses_now = status.pause.is_some_and(|(start, _)| start <= status.now);
             !status.is_paused
-                && status.now < END
+                && status.now < status.end
                 && (pauses_now || status.now < self.can_run_until(*client))
         };
         let clients = (0..self.clients.len()).filter(can_run);
@@ -244,7 +275,9 @@ impl Network {
     pub(super) fn stopped(&mut self, client: usize, now: u64) -> Option<u64> {
         let status = &mut self.clients[client];
         status.now = now;
-        let pause = status.pause.filter(|(start, _)| *start <= now && now < END);
+        let pause = status
+            .pause
+            .filter(|(start, _)| *start <= now && now < status.end);
         status.is_paused = pause.is_some();
         let (_, end) = pause?;
         let end = end.max(now + 1);
@@ -280,7 +313,7 @@ impl Network {
             .min(later.unwrap_or(u64::MAX))
             .max(now + 1);
         connection.last_answered = connection.last_answered.max(at);
-        self.clients[client].arrivals.push(at);
+        self.clients[client].add_arrival(at);
         self.recorder
             .note(now, client, Some(node), "is sent a report", 0, at);
         self.push(at, Event::Notification { node, subscription });
@@ -293,7 +326,7 @@ impl Network {
         subscription: &Subscription,
     ) {
         let client = subscription.client;
-        self.remove_arrival(client, now);
+        self.clients[client].remove_arrival(now);
         let connection = &self.connections[client][node];
         let is_connected = connection.number == subscription.connection
             && connection.incarnation == self.scenario.incarnation(node, now)
@@ -313,19 +346,12 @@ impl Network {
         attempt: u64,
         answer: &AnswerResult,
     ) {
-        self.remove_arrival(client, now);
+        self.clients[client].remove_arrival(now);
         let what = match answer {
             Ok(_) => "receives an answer",
             Err(_) => "receives an error",
         };
         self.record_message(now, client, node, what, attempt);
-    }
-
-    fn remove_arrival(&mut self, client: usize, at: u64) {
-        let arrivals = &mut self.clients[client].arrivals;
-        if let Some(index) = arrivals.iter().position(|arrival| *arrival == at) {
-            arrivals.swap_remove(index);
-        }
     }
 
     fn record_message(
@@ -343,18 +369,21 @@ impl Network {
             .note(now, client, Some(node), what, attempt, 0);
     }
 
-    /// Returns the client's connection to the node if it still appears to work. Otherwise starts or polls an attempt to
-    /// connect.
-    pub(super) fn connect(&mut self, client: usize, node: usize, now: u64) -> ConnectResult {
-        let connection = &mut self.connections[client][node];
-        let running = self.scenario.incarnation(node, now);
+    /// Returns the server's incarnation if the client's connection to the node still appears to work.
+    pub(super) fn connected_to(&self, client: usize, node: usize, now: u64) -> Option<usize> {
+        let connection = &self.connections[client][node];
         let is_broken = connection.breaks_at.is_some_and(|breaks| breaks <= now);
-        if let Some(incarnation) = connection.incarnation
-            && !is_broken
-            && running == Some(incarnation)
-        {
+        let running = self.scenario.incarnation(node, now);
+        running.filter(|_| !is_broken && running == connection.incarnation)
+    }
+
+    /// Starts or polls an attempt to connect, unless the client is connected to the node.
+    pub(super) fn connect(&mut self, client: usize, node: usize, now: u64) -> ConnectResult {
+        if let Some(incarnation) = self.connected_to(client, node, now) {
             return ConnectResult::Connected { incarnation };
         }
+        let connection = &mut self.connections[client][node];
+        let running = self.scenario.incarnation(node, now);
         connection.incarnation = None;
         let connects_at = *connection
             .connects_at
@@ -401,8 +430,8 @@ impl Network {
         node: usize,
         now: u64,
         request: ServerRequest,
-    ) -> oneshot::Receiver<AnswerResult> {
-        let (reply, answer) = oneshot::channel();
+        reply: Reply,
+    ) {
         let delivery = self.plan_delivery(client, node, now);
         let attempt = self.recorder.sent(client, now, &request);
         let executed_at = delivery.executed_at.unwrap_or(0);
@@ -414,19 +443,25 @@ impl Network {
             attempt,
             executed_at,
         );
-        self.clients[client].arrivals.extend(delivery.reply_at);
+        if let Some(at) = delivery.reply_at {
+            self.clients[client].add_arrival(at);
+        }
 
         let mut reply = Some(reply);
         if let Some(at) = delivery.executed_at {
             let answered_at = delivery.reply_at.filter(|_| delivery.has_answer);
-            let execute = Event::Execute {
+            let request = Request {
                 client,
                 node,
                 incarnation: delivery.incarnation,
-                request,
+                command: request,
                 reply: answered_at.and_then(|at| Some((at, reply.take()?))),
             };
-            self.push(at, execute);
+            let event = match self.scenario.limited_rate {
+                Some(_) => Event::Enqueue(request),
+                None => Event::Execute(request),
+            };
+            self.push(at, event);
         }
         match (reply, delivery.reply_at) {
             (Some(reply), Some(at)) => {
@@ -441,12 +476,11 @@ impl Network {
                 };
                 self.push(at, closed);
             }
-            (Some(reply), None) => self.unanswered.push(reply),
+            (Some(reply), None) => self.unanswered.push(reply.lose()),
             (None, _) => {}
         }
         self.pause_at_random(client, now);
         self.update_timer(client);
-        answer
     }
 
     fn plan_delivery(&mut self, client: usize, node: usize, now: u64) -> Delivery {
@@ -541,7 +575,7 @@ impl Network {
     /// its client has already passed.
     fn delay(&mut self, now: u64) -> u64 {
         let max = match self.rng.index(100) {
-            _ if now >= FAULTS_END => 5,
+            _ if now >= self.scenario.long_delays_end => 5,
             0..80 => 5,
             80..97 => 40,
             _ => 400,

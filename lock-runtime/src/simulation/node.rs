@@ -1,7 +1,7 @@
 //! A node as one client sees it. Its connection delays messages, loses them and breaks.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -10,11 +10,13 @@ use tokio::time::sleep_until;
 use super::clock::Clock;
 use super::coverage::Situation;
 use super::network::{ConnectResult, Shared};
+use super::pipeline::Pipeline;
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Node, NodeCommand, NodeError,
-    Pending, Position, ReplyTo, Survey, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
+    NodeError, Pending, Position, ReplyTo, ShardId, Survey, VotingState, WaiterId, Watched,
 };
+use crate::util::mutex::Locked;
 
 #[derive(Clone)]
 pub(super) struct SimulatedNode {
@@ -23,6 +25,7 @@ pub(super) struct SimulatedNode {
     node: usize,
     clock: Clock,
     shared: Arc<Shared>,
+    pipeline: Arc<Mutex<Pipeline>>,
 }
 
 impl fmt::Debug for SimulatedNode {
@@ -33,13 +36,26 @@ impl fmt::Debug for SimulatedNode {
 
 impl SimulatedNode {
     pub(super) fn new(client: usize, node: usize, clock: Clock, shared: &Arc<Shared>) -> Self {
+        let node_timeout = Duration::from_millis(shared.scenario.node_timeout);
         Self {
             name: format!("node-{node}").into(),
             client,
             node,
             clock,
             shared: Arc::clone(shared),
+            pipeline: Arc::new(Mutex::new(Pipeline::new(clock, node_timeout))),
         }
+    }
+
+    /// Returns the pipeline of the current connection.
+    fn pipeline(&self) -> MutexGuard<'_, Pipeline> {
+        let connection = self
+            .shared
+            .network()
+            .connection_number(self.client, self.node);
+        let mut pipeline = self.pipeline.locked();
+        pipeline.update(connection);
+        pipeline
     }
 
     /// Waits for a connection. Returns the incarnation of the server.
@@ -90,10 +106,10 @@ impl SimulatedNode {
     /// Sends a request and waits for the response. Must be called right after [`connect`](Self::connect).
     async fn ask(&self, request: ServerRequest) -> AnswerResult {
         let now = self.clock.now();
-        let answer = self
-            .shared
+        let (reply, answer) = self.pipeline().expect_response(&self.pipeline, &request);
+        self.shared
             .network()
-            .send(self.client, self.node, now, request);
+            .send(self.client, self.node, now, request, reply);
         let ended = |_| Err("the simulation has ended".into());
         answer.await.unwrap_or_else(ended)
     }
@@ -111,6 +127,7 @@ impl SimulatedNode {
         position: usize,
     ) -> Result<Answer, NodeError> {
         let incarnation = self.connect().await?;
+        self.pipeline().check_sendable(request)?;
         if matches!(request.action, Action::Acquire { .. } | Action::ReadOwner) {
             self.check_vote(incarnation)?;
         }
@@ -177,6 +194,16 @@ impl Node for SimulatedNode {
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(execution);
         }
+    }
+
+    fn lag(&self, _: ShardId) -> Option<Lag> {
+        let now = self.clock.now();
+        let incarnation = self
+            .shared
+            .network()
+            .connected_to(self.client, self.node, now)?;
+        self.check_vote(incarnation).ok()?;
+        self.pipeline().lag()
     }
 
     fn watch(self: Arc<Self>, key: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {

@@ -3,7 +3,7 @@
 //! A client may use a lock until it releases it, finds it lost, or reaches the end of its lease. Reading the remaining
 //! time of an expired lease ends that lease as a side effect, so the recorder only reads leases that are still valid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -115,6 +115,8 @@ pub(super) struct Recorder {
     locks: Vec<HeldLock>,
     force_released: Vec<ForceReleased>,
     attempts: Vec<Attempt>,
+    /// The index of each attempt, by the random part of its token.
+    attempts_by_token: HashMap<Vec<u8>, usize>,
 }
 
 impl Recorder {
@@ -190,6 +192,8 @@ impl Recorder {
     pub(super) fn attempt(&mut self, client: usize, token: &Token, key: &str, now: u64) -> usize {
         self.find_attempt(token).unwrap_or_else(|| {
             let key = key.rsplit(['-', ':']).next().unwrap_or_default().parse();
+            let random = token.parts()[0].to_vec();
+            self.attempts_by_token.insert(random, self.attempts.len());
             self.attempts.push(Attempt {
                 client,
                 token: token.clone(),
@@ -205,8 +209,7 @@ impl Recorder {
     }
 
     fn find_attempt(&self, token: &Token) -> Option<usize> {
-        let mut attempts = self.attempts.iter();
-        attempts.rposition(|attempt| attempt.token == *token)
+        self.attempts_by_token.get(token.parts()[0]).copied()
     }
 
     /// Returns the number under which the log shows this token's attempt, or 0 if there is none.

@@ -1,8 +1,11 @@
 //! The plan for a simulated world: its size, faults and clock errors. It is derived from the seed before any client
 //! runs. All times are in milliseconds since the start of the simulation.
 
+mod overload;
+
 use std::sync::Arc;
 
+use super::network::LimitedRate;
 use super::rng::Rng;
 use crate::node::PermitKeys;
 
@@ -25,7 +28,7 @@ pub(super) const MAX_WAIT: u64 = 1_500;
 const CLIENTS_END: u64 = ALL_NODES_VOTE + MAX_WAIT + 500;
 
 /// The end of the simulation, by which all locks must have expired.
-pub(super) const END: u64 = CLIENTS_END + 2 * MAX_TTL;
+const END: u64 = CLIENTS_END + 2 * MAX_TTL;
 
 /// The first seed of the worlds that simulate a new deployment. All nodes are new, and they crash while the clients are
 /// granting them their votes.
@@ -149,6 +152,13 @@ pub(super) struct Scenario {
     pub(super) holds_until_lost: bool,
     /// On average, one in this many requests suffers a connection fault. Zero disables these faults.
     pub(super) connection_faults: u64,
+    /// Without this, the servers execute each request as soon as it arrives.
+    pub(super) limited_rate: Option<LimitedRate>,
+    /// From this time on, no message takes more than a few milliseconds.
+    pub(super) long_delays_end: u64,
+    pub(super) node_timeout: u64,
+    /// When the clients stop running.
+    pub(super) end: u64,
 }
 
 impl Scenario {
@@ -225,6 +235,10 @@ impl Scenario {
             clock_errors,
             holds_until_lost,
             connection_faults: [0, 60, 25, 12][rng.index(4)],
+            limited_rate: (seed % 7 == 3).then(LimitedRate::default),
+            long_delays_end: FAULTS_END,
+            node_timeout: NODE_TIMEOUT,
+            end: END,
         }
     }
 

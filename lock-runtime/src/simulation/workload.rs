@@ -23,6 +23,7 @@ use super::node::SimulatedNode;
 use super::recorder::LockId;
 use super::rng::Rng;
 use super::scenario::{ALL_NODES_VOTE, FAULTS_END, MAX_TTL, MAX_WAIT, NODE_TIMEOUT, Scenario};
+use super::world::Task;
 use crate::LockError;
 use crate::lease::Lease;
 use crate::manager::ManagerInner;
@@ -34,16 +35,10 @@ use crate::runtime::Runtime;
 /// The wall clock at the start of each world, in milliseconds since 1970.
 const START_OF_WORLD: u64 = 1_700_000_000_000;
 
-pub(super) fn workers(
-    client: usize,
-    clock: Clock,
-    shared: &Arc<Shared>,
-) -> impl Iterator<Item = impl Future<Output = ()> + Send + 'static> {
-    let nodes: Vec<_> = (0..shared.scenario.nodes)
-        .map(|node| -> Arc<dyn Node> { Arc::new(SimulatedNode::new(client, node, clock, shared)) })
-        .collect();
-    let manager = manager(client, clock, shared, nodes.clone());
-    (0..worker_count(client, &shared.scenario)).map(move |worker| {
+pub(super) fn workers(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<Task> {
+    let nodes = nodes(client, clock, shared);
+    let manager = manager(client, clock, shared, nodes.clone(), MAX_TTL);
+    let start = |worker| -> Task {
         let stream = 16 + (client * 16 + worker) as u64;
         let worker = Worker {
             client,
@@ -54,12 +49,15 @@ pub(super) fn workers(
             rng: Rng::new(shared.scenario.seed, stream),
             shared: Arc::clone(shared),
         };
-        worker.work()
-    })
+        Box::pin(worker.work())
+    };
+    (0..worker_count(client, &shared.scenario))
+        .map(start)
+        .collect()
 }
 
 /// Returns how many workers a client runs. They share one manager, and therefore its local queue.
-pub(super) fn worker_count(client: usize, scenario: &Scenario) -> usize {
+fn worker_count(client: usize, scenario: &Scenario) -> usize {
     match (scenario.seed >> client) % 4 {
         0 => 3,
         2 => 2,
@@ -67,24 +65,31 @@ pub(super) fn worker_count(client: usize, scenario: &Scenario) -> usize {
     }
 }
 
-fn manager(
+pub(super) fn nodes(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<Arc<dyn Node>> {
+    (0..shared.scenario.nodes)
+        .map(|node| -> Arc<dyn Node> { Arc::new(SimulatedNode::new(client, node, clock, shared)) })
+        .collect()
+}
+
+pub(super) fn manager(
     client: usize,
     clock: Clock,
     shared: &Arc<Shared>,
     nodes: Vec<Arc<dyn Node>>,
+    max_ttl: u64,
 ) -> LockManager {
     let scenario = Arc::clone(&shared.scenario);
     let mut fences = Fences::default();
     fences.clock = Arc::new(move || wall_clock(clock.now(), &scenario.clock_errors[client]));
     let quorum = Quorum::new(
         nodes,
-        Duration::from_millis(NODE_TIMEOUT),
+        Duration::from_millis(shared.scenario.node_timeout),
         "",
         fences,
         Runtime::of_caller(),
     );
     LockManager {
-        inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(MAX_TTL))),
+        inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(max_ttl))),
     }
 }
 

@@ -1,12 +1,14 @@
 //! Runs one simulated world.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use super::client::Client;
+use super::clock::Clock;
 use super::coverage::{Coverage, Situation};
-use super::network::{Event, Shared};
+use super::network::{Event, Request, Shared};
 use super::recorder::Entry;
-use super::scenario::{END, FAULTS_END, Mutant, Scenario};
+use super::scenario::{FAULTS_END, Mutant, Scenario};
 use super::server::{AnswerResult, Server, ServerAnswer, ServerRequest, ServerTime};
 use super::workload;
 use crate::node::Kept;
@@ -22,9 +24,20 @@ pub(super) struct Outcome {
     pub(super) log: Vec<Entry>,
 }
 
+/// A worker of a client. It must add itself to the recorder's finished workers when it ends.
+pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 pub(super) fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
-    let _seeded = random::seeded(seed);
-    World::new(Scenario::new(seed, mutant)).run()
+    run_with(Scenario::new(seed, mutant), workload::workers)
+}
+
+/// Runs a world in which `workers` creates the workers of each client.
+pub(super) fn run_with(
+    scenario: Scenario,
+    workers: impl Fn(usize, Clock, &Arc<Shared>) -> Vec<Task>,
+) -> Outcome {
+    let _seeded = random::seeded(scenario.seed);
+    World::new(scenario, workers).run()
 }
 
 struct World {
@@ -35,12 +48,12 @@ struct World {
 }
 
 impl World {
-    fn new(scenario: Scenario) -> Self {
+    fn new(scenario: Scenario, workers: impl Fn(usize, Clock, &Arc<Shared>) -> Vec<Task>) -> Self {
         let shared = Arc::new(Shared::new(scenario));
         let scenario = &shared.scenario;
         Self {
             clients: (0..scenario.clients)
-                .map(|number| Client::new(number, &shared))
+                .map(|number| Client::new(number, &shared, |clock| workers(number, clock, &shared)))
                 .collect(),
             servers: (0..scenario.nodes)
                 .map(|number| Server::new(scenario, number))
@@ -59,6 +72,9 @@ impl World {
                 break;
             };
             self.handle(at, event);
+            if self.shared.network().has_collapsed(at) {
+                break;
+            }
         }
         self.end()
     }
@@ -86,13 +102,14 @@ impl World {
 
     fn handle(&mut self, now: u64, event: Event) {
         match event {
-            Event::Execute {
+            Event::Enqueue(request) => self.shared.network().enqueue(now, request),
+            Event::Execute(Request {
                 client,
                 node,
                 incarnation,
-                request,
+                command: request,
                 reply,
-            } => {
+            }) => {
                 let answer = self.execute(now, client, node, incarnation, &request);
                 if let Some((at, reply)) = reply {
                     let mut network = self.shared.network();
@@ -115,8 +132,7 @@ impl World {
             } => {
                 let mut network = self.shared.network();
                 network.deliver_answer(now, client, node, attempt, &answer);
-                // The caller may have been cancelled.
-                let _ = reply.send(answer);
+                reply.send(now, node, answer);
             }
             Event::Notification { node, subscription } => {
                 let mut network = self.shared.network();
@@ -222,15 +238,13 @@ impl World {
             server.restart(scenario.incarnation(node, FAULTS_END).unwrap_or(0));
             for key in 0..scenario.keys {
                 let key = scenario.stored_key(key);
-                if self.time.at(END, || server.has_lock(&key)) {
+                if self.time.at(scenario.end, || server.has_lock(&key)) {
                     let violation = format!("{key} still exists on node {node}");
                     recorder.violations.push(violation);
                 }
             }
         }
-        let workers: usize = (0..scenario.clients)
-            .map(|client| workload::worker_count(client, &scenario))
-            .sum();
+        let workers: usize = self.clients.iter().map(|client| client.workers).sum();
         if recorder.finished_workers < workers {
             let finished = recorder.finished_workers;
             let violation = format!("only {finished} of {workers} workers have finished");
