@@ -136,7 +136,7 @@ impl Guard {
         while monitor.needs_probe(&retry.options) {
             let options = self.lease().inner().options.clone();
             self.release(false).await;
-            let retry_for = wait_left().unwrap_or(Duration::MAX).min(options.ttl);
+            let retry_for = wait_left().unwrap_or_else(|| options.database_timeout());
             if let Err(error) = monitor.probe(outcome, &options, retry_for).await {
                 self.report_error(&monitor.manager.meters.of(options.name), &error);
                 return Err(NotRun::Error(error));

@@ -123,6 +123,31 @@ pub(super) async fn within<T>(
     }
 }
 
+/// Like [`within`], but also returns whether the future went unpolled for about one `ttl`.
+///
+/// A timer wakes the future twice per period, so a whole period without a poll is the caller's doing and not the
+/// database's. PostgreSQL's idle timeout is at least a second, so the period is too.
+pub(super) async fn within_and_was_idle<T>(
+    limits: Limits<'_>,
+    time: Duration,
+    work: impl Future<Output = T>,
+) -> (Option<T>, bool) {
+    let runtime = &limits.quorum.runtime;
+    let period = limits.ttl.max(Duration::from_secs(1));
+    let began = runtime.now();
+    let mut work = pin!(work);
+    let mut was_idle = false;
+    loop {
+        let polled = runtime.now();
+        let left = time.saturating_sub(runtime.since(began));
+        let output = within(limits.quorum, left.min(period / 2), &mut work).await;
+        was_idle |= runtime.since(polled) >= period;
+        if output.is_some() || runtime.since(began) >= time {
+            return (output, was_idle);
+        }
+    }
+}
+
 /// Sleeps on the manager's timer, or forever if no timer is available. Only the sleep enters the manager's runtime,
 /// because a database driver needs its caller's runtime.
 pub(super) async fn sleep_for(quorum: &Quorum, time: Duration) {

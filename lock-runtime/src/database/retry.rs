@@ -25,8 +25,8 @@ pub(super) enum TableLock {
 pub(super) enum Failure {
     /// A `statement_timeout` may have interrupted a wait for a lock.
     Cancelled,
-    /// The session failed after the attempt had taken a whole TTL. The future may not have been polled for that long,
-    /// in which case PostgreSQL's idle timeout has closed the session.
+    /// The session failed after the future had not been polled for a long time, so the cause is probably PostgreSQL's
+    /// idle timeout and not an outage.
     Idle,
     Other(Cause),
 }

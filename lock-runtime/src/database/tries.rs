@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::failure::{Cause, Step, missing_policy_error, to_lock_error};
 use super::limits::{
     Limits, RowWait, discard_on_timeout, sleep_for, timeout_error, wait_with_requeue, within,
+    within_and_was_idle,
 };
 use super::retry::{Attempt, Failure, Next, TableLock};
 use super::statements::{LACKS_POLICY, TAKE_TABLE_LOCK};
@@ -91,10 +92,10 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         let session = session.unwrap_or_else(|| Err(timeout_error(limit)));
         let mut session = session.map_err(failed)?;
 
-        let connected = quorum.runtime.now();
+        let left = max_wait.saturating_sub(quorum.runtime.since(began));
         let limit = RESPONSE_MARGIN
             + match session.dialect() {
-                Dialect::Postgres => max_wait.min(limits.step_timeout()),
+                Dialect::Postgres => left.min(limits.step_timeout()),
                 // SQLite blocks for as long as its own busy timeout allows.
                 Dialect::Sqlite => max_wait,
             };
@@ -103,13 +104,9 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         } else {
             RowWait::UpTo(wait.saturating_sub(quorum.runtime.since(began)))
         };
-        let error = match within(
-            quorum,
-            limit,
-            statements.attempt(&mut session, &mut table, row_wait),
-        )
-        .await
-        {
+        let attempt = statements.attempt(&mut session, &mut table, row_wait);
+        let (output, was_idle) = within_and_was_idle(limits, limit, attempt).await;
+        let error = match output {
             Some(Ok(found)) => return Ok((session, found)),
             Some(Err(error)) => error,
             None => {
@@ -122,7 +119,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
             _ if error.code.as_deref() == Some("57014") && statements.locks_rows() => {
                 Failure::Cancelled
             }
-            Cause::Down if quorum.runtime.since(connected) >= limits.ttl => Failure::Idle,
+            Cause::Down if was_idle => Failure::Idle,
             Cause::NoPermission if has_row_security(limits, &mut session).await => {
                 return Err(missing_policy_error(key.clone(), &error));
             }

@@ -13,6 +13,7 @@ mod pool;
 mod recipes;
 mod repeat;
 mod shapes;
+mod stalled;
 mod storm;
 #[path = "../../tests/transactions/support.rs"]
 mod support;

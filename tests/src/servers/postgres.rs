@@ -122,7 +122,7 @@ impl Postgres {
         let directory = self.directory.path().display();
         let settings = format!(
             "[databases]\npostgres = host={directory} port={PORT} user={USER}\n\
-             [pgbouncer]\nlisten_port = {POOLER_PORT}\nunix_socket_dir = {directory}\nauth_type = any\n\
+             [pgbouncer]\nlisten_port = {POOLER_PORT}\nunix_socket_dir = {directory}\nauth_type = any\nadmin_users = {USER}\n\
              pool_mode = transaction\ndefault_pool_size = {connections}\nserver_login_retry = 1\n\
              server_round_robin = 1\n{setting}\n"
         );
@@ -137,7 +137,10 @@ impl Postgres {
         eventually_blocking(DEADLINE, "PgBouncer listens", || {
             UnixStream::connect(&socket).is_ok()
         });
+        let mut admin = self.client();
+        admin.args(["--dbname", "pgbouncer", "--port", POOLER_PORT]);
         Pooler {
+            admin,
             url: format!("postgres://{USER}@localhost:{POOLER_PORT}/postgres?host={directory}"),
             _process: process,
         }
@@ -209,7 +212,20 @@ impl Drop for Postgres {
 pub struct Pooler {
     /// The pooler's connection URL, suitable for `DATABASE_URL`.
     pub url: String,
+    admin: Command,
     _process: ChildProcess,
+}
+
+impl Pooler {
+    /// Runs a command of the admin console, such as `PAUSE`.
+    #[track_caller]
+    pub fn admin(&self, command: &str) {
+        let mut psql = Command::new(self.admin.get_program());
+        psql.args(self.admin.get_args())
+            .args(["--command", command]);
+        let output = psql.output().expect("psql starts");
+        assert!(output.status.success(), "{command}: {output:?}");
+    }
 }
 
 fn spawn_server(programs: &Path, directory: &Path) -> ChildProcess {

@@ -1,0 +1,162 @@
+//! A database that is slow, briefly away or behind a paused pooler costs no more than `docs/transactions.md` says.
+
+use super::*;
+use futures_util::future::join_all;
+use lock_runtime::LockRequest;
+use lock_runtime::transaction::{Database, DatabaseError};
+use lock_tests::DEADLINE;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Longer than the 250 ms after which a failure marks a pool as unreachable.
+const SLOW: Duration = Duration::from_millis(300);
+
+/// A pool in which each checkout first passes a gate.
+struct Gated<G> {
+    pool: PgPool,
+    gate: G,
+    checkouts: AtomicU32,
+}
+
+trait Gate: Send + Sync {
+    fn pass(&self) -> impl Future<Output = Result<(), DatabaseError>> + Send;
+}
+
+/// Each checkout needs a permit.
+impl Gate for Semaphore {
+    async fn pass(&self) -> Result<(), DatabaseError> {
+        self.acquire().await.unwrap().forget();
+        Ok(())
+    }
+}
+
+/// Checkouts time out until the value is true.
+impl Gate for watch::Sender<bool> {
+    async fn pass(&self) -> Result<(), DatabaseError> {
+        let mut is_up = self.subscribe();
+        let opened = timeout(SLOW, is_up.wait_for(|is_up| *is_up)).await;
+        opened
+            .map(drop)
+            .map_err(|_| DatabaseError::new(None, "pool timed out"))
+    }
+}
+
+impl<G: Gate> Database for Gated<G> {
+    type Session = <PgPool as Database>::Session;
+
+    async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+        self.checkouts.fetch_add(1, SeqCst);
+        self.gate.pass().await?;
+        Database::connect(&self.pool).await
+    }
+}
+
+fn gated<G>(pool: PgPool, gate: G) -> Arc<Gated<G>> {
+    Arc::new(Gated {
+        pool,
+        gate,
+        checkouts: AtomicU32::new(0),
+    })
+}
+
+async fn call(lock: LockRequest, db: impl Database) -> Result<(), LockError> {
+    lock.transaction(db)
+        .run(|_, _| Box::pin(async { Ok(()) }))
+        .await?
+}
+
+#[tokio::test]
+async fn a_call_that_has_waited_for_a_busy_pool_twice_does_not_mark_it() {
+    let ((_postgres, pool), locks) = (start().await, alone());
+    let db = gated(pool, Semaphore::new(0));
+    let account = || locks.lock("account").ttl(TTL);
+    let disconnect_at_checkout = async |number| {
+        let is_waiting = || db.checkouts.load(SeqCst) == number;
+        tokio::select! {
+            ended = call(account(), &db) => panic!("{ended:?}"),
+            () = async {
+                lock_tests::eventually(DEADLINE, "the call waits for the pool", is_waiting).await;
+                sleep(SLOW).await;
+            } => {}
+        }
+    };
+    disconnect_at_checkout(1).await;
+    // The pool is marked, so the next call probes it. Its client disconnects during the second checkout.
+    db.gate.add_permits(1);
+    disconnect_at_checkout(3).await;
+
+    db.gate.add_permits(2);
+    call(account(), &db).await.unwrap();
+    assert_eq!(db.checkouts.load(SeqCst), 4, "it probed the pool again");
+}
+
+#[tokio::test]
+async fn queued_calls_outlast_an_outage_that_is_longer_than_their_ttl() {
+    let (_postgres, pool) = start().await;
+    let waits: [fn(LockRequest) -> LockRequest; 2] =
+        [|lock| lock.wait(HOUR), LockRequest::wait_forever];
+    let outages = waits.map(async |wait| {
+        let (locks, db) = (alone(), gated(pool.clone(), watch::Sender::new(false)));
+        let key = format!("account:{:p}", Arc::as_ptr(&db));
+        let lock = || wait(locks.lock(key.clone()).ttl(5 * SECOND));
+        let calls = join_all((0..4).map(|_| call(lock(), &db)));
+        let (results, ()) = tokio::join!(calls, async {
+            sleep(7 * SECOND).await;
+            db.gate.send_replace(true);
+        });
+        // The first call detects the outage.
+        assert!(results[1..].iter().all(Result::is_ok), "{results:?}");
+    });
+    join_all(outages).await;
+}
+
+/// Counts checkouts instead of measuring the time, because each attempt takes one statement timeout.
+async fn gives_up_after_one_attempt(has_idle_connection: bool) {
+    let (postgres, _) = start().await;
+    let pooler = postgres.pooler(1);
+    // Without its test, the pool hands out an idle connection, whose statements the pooler then queues.
+    let options = PgPoolOptions::new().test_before_acquire(false);
+    let pool = options.connect_lazy(&pooler.url).unwrap();
+    // The pooler accepts logins on its own only after it has reached the server once.
+    let first = connect(&pooler.url, 1).await;
+    first.close().await;
+    if has_idle_connection {
+        drop(pool.acquire().await.unwrap());
+        lock_tests::eventually(DEADLINE, "the connection is idle", || pool.num_idle() == 1).await;
+    }
+    pooler.admin("PAUSE");
+
+    let (locks, db) = (alone(), gated(pool, watch::Sender::new(true)));
+    let account = || locks.lock("account").ttl(8 * SECOND).wait(5 * SECOND);
+    let error = call(account(), &db).await.unwrap_err();
+    assert!(
+        matches!(error, LockError::DatabaseDown { .. })
+            && error.to_string().contains("no answer in 12s"),
+        "{error}"
+    );
+    assert_eq!(db.checkouts.load(SeqCst), 1);
+
+    // The failure has marked the pool, so the next call waits for it without the lock.
+    let is_probing = || db.checkouts.load(SeqCst) == 2;
+    tokio::select! {
+        ended = call(account().wait(HOUR), &db) => panic!("{ended:?}"),
+        other = async {
+            lock_tests::eventually(DEADLINE, "the next call probes the pool", is_probing).await;
+            locks.lock("account").ttl(TTL).acquire().await
+        } => drop(other.expect("no call holds the lock")),
+    }
+}
+
+#[tokio::test]
+async fn a_call_with_a_new_connection_gives_up_behind_pgbouncer() {
+    gives_up_after_one_attempt(false).await;
+}
+
+#[tokio::test]
+async fn a_call_with_an_idle_connection_gives_up_behind_pgbouncer() {
+    gives_up_after_one_attempt(true).await;
+}
