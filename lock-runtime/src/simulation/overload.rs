@@ -82,6 +82,9 @@ fn assert_serves_surge(steps: &[(u64, u64)]) {
         );
     }
     assert_fails_safely(&report);
+    for call in report.calls.iter().filter(|call| !call.has_succeeded()) {
+        assert!(call.latency() <= WAIT + SECOND, "{call:?} failed too late");
+    }
 
     let normal = began_in(&report, &(0..START - SECOND / 4));
     let recovered = began_in(&report, &(after.start + recovery..after.end));
@@ -98,13 +101,13 @@ fn assert_serves_surge(steps: &[(u64, u64)]) {
     }
 }
 
-/// Asserts that no held lock was lost, and that each call that failed did so promptly and with `NoQuorum`.
+/// Asserts that no held lock was lost, and that each call that failed did so with `NoQuorum`. A pause is no
+/// evidence of an overload, so the calls that it delays can exceed their `wait`.
 fn assert_fails_safely(report: &Report) {
     let lost = report.jobs.iter().find(|job| !job.has_succeeded());
     assert_eq!(lost, None, "a held lock was lost");
     for call in report.calls.iter().filter(|call| !call.has_succeeded()) {
         assert_eq!(call.ending, Ending::NoQuorum, "{call:?}");
-        assert!(call.latency() <= WAIT + SECOND, "{call:?} failed too late");
     }
 }
 
