@@ -500,5 +500,4 @@ impl LockError {
 const LATE_CAUSE: &str = "; this process was stalled, or the ttl is too short";
 
 /// The suffix of a `NoQuorum` reason that identifies an attempt that admission control rejected.
-const OVERLOAD_CAUSE: &str =
-    "the lock nodes are overloaded, so the attempt was not sent; retry later, or add Redis capacity";
+const OVERLOAD_CAUSE: &str = "the lock nodes are overloaded, so the attempt was not sent; retry later, or add Redis capacity";
