@@ -1,4 +1,4 @@
--- The statements that lock-runtime sends, formatted for reading. A test generates this file.
+-- The statements that read and write lock_claims_v1, formatted for reading. A test generates this file.
 -- lock-runtime/src/database/statements.rs explains each statement, its parameters and its response.
 -- Timeouts are shown for a `ttl` of 8 s and a `wait` of 5 s, with the default isolation level.
 

@@ -34,6 +34,7 @@
 //! | Step | Timeout | Error |
 //! |---|---|---|
 //! | Getting a connection | `wait` plus one `ttl` plus 2 s, or the pool's own timeout | `DatabaseDown` |
+//! | The response to the claim, in PostgreSQL | One `ttl` or 10 s, whichever is longer, plus 2 s. It ends at `wait` plus one `ttl` plus 2 s, but lasts at least 2 s. | `DatabaseDown` |
 //! | Waiting for a locked row or table | `wait` plus one `ttl` | `RolledBack` |
 //! | Committing | One `ttl` or 10 s, whichever is longer | `CommitUnknown` |
 //!

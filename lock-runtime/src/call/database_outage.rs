@@ -17,6 +17,7 @@ use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::{LockOptions, Storage};
+use crate::quorum::Origin;
 
 /// Reports to the manager whether a call's pool responds. Dropping it during a request counts as a failure, because
 /// clients often time out before the pool does.
@@ -24,6 +25,9 @@ pub(super) struct PoolMonitor {
     manager: Arc<ManagerInner>,
     pool: PoolId,
     requested_at: Option<Instant>,
+    /// Whether dropping the monitor during a request counts as a failure. It does not after a probe, because the call
+    /// has then waited for the pool twice, and its client may give up on a pool that is only busy.
+    counts_cancellation: bool,
 }
 
 impl PoolMonitor {
@@ -37,6 +41,7 @@ impl PoolMonitor {
             manager: request.find_manager().ok()?,
             pool: outcome.pool_address().map_or(function, PoolId::Address),
             requested_at: None,
+            counts_cancellation: true,
         })
     }
 
@@ -66,7 +71,10 @@ impl PoolMonitor {
         loop {
             let requested = quorum.runtime.now();
             let shutdown = pin!(quorum.lifecycle.wait_until_closed(options.origin));
-            let probe = pin!(outcome.probe(Limits::of(quorum, options), &key));
+            let left = retry_for.saturating_sub(quorum.runtime.since(began));
+            let mut limits = Limits::of(quorum, options);
+            limits.max_wait = limits.max_wait.min(left.saturating_add(options.ttl));
+            let probe = pin!(outcome.probe(limits, &key));
             let Either::Right((probed, _)) = select(shutdown, probe).await else {
                 return Err(LockError::shutting_down(&key));
             };
@@ -105,15 +113,23 @@ impl PoolMonitor {
         if has_responded {
             self.requested_at = None;
             self.manager.pools.record_response(self.pool);
+        } else {
+            self.record_failure();
+        }
+    }
+
+    fn record_failure(&mut self) {
+        if let Some(began) = self.requested_at.take() {
+            let elapsed = self.manager.quorum.runtime.since(began);
+            self.manager.pools.record_failure(self.pool, began, elapsed);
         }
     }
 }
 
 impl Drop for PoolMonitor {
     fn drop(&mut self) {
-        if let Some(began) = self.requested_at {
-            let elapsed = self.manager.quorum.runtime.since(began);
-            self.manager.pools.record_failure(self.pool, began, elapsed);
+        if self.counts_cancellation {
+            self.record_failure();
         }
     }
 }
@@ -124,9 +140,10 @@ impl Guard {
     pub(super) async fn wait_for_database(
         &mut self,
         outcome: &impl Outcome,
-        monitor: &PoolMonitor,
+        monitor: &mut PoolMonitor,
         wait: &mut Wait,
     ) -> Result<(), NotRun> {
+        monitor.counts_cancellation = false;
         let quorum = &monitor.manager.quorum;
         let began = wait.began.unwrap_or_else(|| quorum.runtime.now());
         let mut retry = self.request.clone();
@@ -136,7 +153,11 @@ impl Guard {
         while monitor.needs_probe(&retry.options) {
             let options = self.lease().inner().options.clone();
             self.release(false).await;
-            let retry_for = wait_left().unwrap_or_else(|| options.database_timeout());
+            let mut retry_for = wait_left().unwrap_or_else(|| options.database_timeout());
+            if options.origin == Origin::Running {
+                // The enclosing function keeps its lock meanwhile, which blocks the healthy replicas.
+                retry_for = retry_for.min(options.ttl);
+            }
             if let Err(error) = monitor.probe(outcome, &options, retry_for).await {
                 self.report_error(&monitor.manager.meters.of(options.name), &error);
                 return Err(NotRun::Error(error));

@@ -143,10 +143,8 @@ impl Guard {
                     if let Err(not_run) = waiting.await {
                         break 'not_run not_run;
                     }
-                } else {
-                    // A call that has just probed its pool waits for it twice, so its failure must not mark the pool.
-                    monitor.start_request();
                 }
+                monitor.start_request();
             }
             let found = outcome.find(self.lease().inner()).await;
             if let Some(monitor) = monitor {

@@ -5,8 +5,9 @@ use futures_util::future::join_all;
 use lock_runtime::LockRequest;
 use lock_runtime::transaction::{Database, DatabaseError};
 use lock_tests::DEADLINE;
-use std::sync::Arc;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
@@ -42,6 +43,19 @@ impl Gate for watch::Sender<bool> {
         opened
             .map(drop)
             .map_err(|_| DatabaseError::new(None, "pool timed out"))
+    }
+}
+
+/// Says for each checkout whether it succeeds or times out.
+struct Script(Mutex<VecDeque<bool>>);
+
+impl Gate for Script {
+    async fn pass(&self) -> Result<(), DatabaseError> {
+        if self.0.lock().unwrap().pop_front() == Some(true) {
+            return Ok(());
+        }
+        sleep(SLOW).await;
+        Err(DatabaseError::new(None, "pool timed out"))
     }
 }
 
@@ -92,6 +106,48 @@ async fn a_call_that_has_waited_for_a_busy_pool_twice_does_not_mark_it() {
     db.gate.add_permits(2);
     call(account(), &db).await.unwrap();
     assert_eq!(db.checkouts.load(SeqCst), 4, "it probed the pool again");
+}
+
+#[tokio::test]
+async fn a_second_outage_marks_the_pool_again() {
+    let ((_postgres, pool), locks) = (start().await, alone());
+    let db = gated(
+        pool,
+        Script(Mutex::new([false, true, false, true, true].into())),
+    );
+    let account = || locks.lock("account").ttl(TTL);
+    // The first call finds the outage. The second one's probe succeeds, but its own checkout does not.
+    for _ in 0..2 {
+        call(account(), &db).await.unwrap_err();
+    }
+    call(account(), &db).await.unwrap();
+    assert_eq!(db.checkouts.load(SeqCst), 5, "it did not probe the pool");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_marked_pool_has_the_documented_bound() {
+    /// Times out after 30 s, as sqlx does by default.
+    struct Exhausted;
+
+    impl Database for Exhausted {
+        type Session = <PgPool as Database>::Session;
+
+        async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+            sleep(30 * SECOND).await;
+            Err(DatabaseError::new(None, "pool timed out"))
+        }
+    }
+
+    let (locks, db) = (alone(), Arc::new(Exhausted));
+    let account = || locks.lock("account").ttl(8 * SECOND);
+    call(account(), &db).await.unwrap_err();
+    let ended = timeout(46 * SECOND, call(account().wait(35 * SECOND), &db)).await;
+    ended.expect("wait, ttl and 2 s").unwrap_err();
+
+    let outer = locks.lock("outer").ttl(TTL);
+    let nested = outer.run(|_| timeout(19 * SECOND, call(account().wait_forever(), &db)));
+    let ended = nested.await.unwrap();
+    ended.expect("twice the ttl, and 2 s").unwrap_err();
 }
 
 #[tokio::test]
