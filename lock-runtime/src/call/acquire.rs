@@ -8,7 +8,7 @@ use crate::error::LockError;
 use crate::jobs;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::{LockOptions, Storage};
+use crate::options::{LockOptions, Role, Storage};
 use crate::quorum::{NotAcquired, Origin, Schedule};
 use crate::telemetry::{self, AcquisitionOutcome};
 
@@ -74,7 +74,7 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             Ok(options) => options,
             Err(error) => break 'call Err(error.into()),
         };
-        if request.options.is_around_job {
+        if request.options.role == Role::AroundJob {
             let around = jobs::call::acquire_around(&manager, options, &metrics, attempts);
             break 'call Box::pin(around).await;
         }

@@ -18,6 +18,7 @@ use crate::jobs::AsyncMethod;
 use crate::key::LockKey;
 use crate::lease::Lease;
 use crate::manager::{LockManager, LockRequest};
+use crate::options::Role;
 use crate::quorum::Origin;
 use crate::telemetry::CallMetrics;
 use crate::util::time::Backoff;
@@ -51,7 +52,7 @@ impl LockManager {
     #[doc(alias = "leader election")]
     pub fn lead(&self, key: impl Into<LockKey>) -> Lead {
         let mut request = self.lock(key).name("leader").fenced(true);
-        request.options.is_leader = true;
+        request.options.role = Role::Leader;
         Lead {
             locks: self.clone(),
             request,

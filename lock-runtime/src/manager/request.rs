@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{LockManager, ManagerInner};
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
-use crate::options::{Body, LockOptions};
+use crate::options::{Body, LockOptions, Role};
 
 /// A builder for a lock request, created by [`LockManager::lock`] or [`LockManager::lock_all`].
 ///
@@ -128,7 +128,7 @@ impl<R> LockRequest<R> {
     /// Records that an earlier attribute on the same function has a schedule.
     #[doc(hidden)]
     pub fn around_job(mut self) -> Self {
-        self.options.is_around_job = true;
+        self.options.role = Role::AroundJob;
         self
     }
 

@@ -42,9 +42,7 @@ pub struct LockOptions {
     /// therefore cannot have a point of no return.
     pub(crate) hides_lease: bool,
     pub(crate) body: Body,
-    /// Whether an earlier attribute on the same function has a schedule.
-    pub(crate) is_around_job: bool,
-    pub(crate) is_leader: bool,
+    pub(crate) role: Role,
     pub(crate) fenced: bool,
     /// Whether the call returns as soon as its release is queued, without waiting for confirmation.
     pub(crate) releases_in_background: bool,
@@ -83,6 +81,16 @@ pub(crate) enum Body {
     Attributes,
     /// Earlier attributes on the same function, one of which has `transaction`.
     Transaction,
+}
+
+/// What a lock without a schedule of its own is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Role {
+    #[default]
+    Call,
+    /// An earlier attribute on the same function has a schedule.
+    AroundJob,
+    Leader,
 }
 
 /// Computes a job's due times, which fall on whole seconds. It is a trait so that only the implementing module needs
@@ -175,7 +183,7 @@ impl LockOptions {
     /// Whether the call goes ahead of others if the servers are overloaded, because it is part of a running function or
     /// no client would retry it.
     pub(crate) fn has_priority(&self) -> bool {
-        self.origin == Origin::Running || self.is_job() || self.is_around_job || self.is_leader
+        self.origin == Origin::Running || self.is_job() || self.role != Role::Call
     }
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {
