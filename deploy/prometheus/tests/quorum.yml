@@ -8,11 +8,11 @@ tests:
     interval: 15s
     input_series:
       - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="granted"}
-        values: 0+225x40
+        values: 0+450x40
       - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="failed"}
-        values: 0+5x40
+        values: 0+15x40
       - series: lock_quorum_attempts_total{namespace="shop", job="payments", instance="a", outcome="overloaded"}
-        values: 0+10x40
+        values: 0+15x40
       - series: lock_acquisitions_total{namespace="shop", job="payments", instance="a", name="pay", outcome="no_quorum"}
         values: 0+5x40
       - series: lock_quorum_attempts_total{namespace="staging", job="payments", instance="b", outcome="granted"}

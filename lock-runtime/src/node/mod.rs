@@ -89,6 +89,11 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Some(Lag::default())
     }
 
+    /// Why the shard's server cannot vote right now, if that is known without sending a request.
+    fn known_failure(&self, _: ShardId) -> Option<NodeError> {
+        None
+    }
+
     /// Registers a waiter and reads the lock's holder. Also subscribes to the next change if the node supports
     /// notifications.
     fn watch(

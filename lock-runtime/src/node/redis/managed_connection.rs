@@ -122,6 +122,13 @@ impl ManagedConnection {
         }
     }
 
+    pub(super) fn known_failure(&self) -> Option<NodeError> {
+        match self.try_server() {
+            Ok(server) => server.check_responsive().and(server.guard.votes()).err(),
+            Err(error) => Some(error.unwrap_or_else(|| NodeError::unreachable(NOT_CONNECTED))),
+        }
+    }
+
     /// Returns the connected server without waiting. The error is `None` while connecting, or else the last attempt's
     /// failure.
     pub(super) fn try_server(&self) -> Result<Arc<Server>, Option<NodeError>> {

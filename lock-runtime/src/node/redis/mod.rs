@@ -265,7 +265,14 @@ impl Node for RedisNode {
     fn lag(&self, shard: ShardId) -> Option<Lag> {
         match &self.servers {
             Servers::One(server) => server.lag(),
-            Servers::Cluster(cluster) => cluster.lag(shard),
+            Servers::Cluster(cluster) => cluster.server_of(shard)?.lag(),
+        }
+    }
+
+    fn known_failure(&self, shard: ShardId) -> Option<NodeError> {
+        match &self.servers {
+            Servers::One(server) => server.known_failure(),
+            Servers::Cluster(cluster) => cluster.server_of(shard)?.known_failure(),
         }
     }
 

@@ -24,7 +24,7 @@ use super::verdict::refusal;
 use super::{AcquireRequest, Quorum};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Lag, ShardId};
+use crate::node::{Lag, Node, ShardId};
 use crate::telemetry::{self, QuorumOutcome};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
@@ -118,16 +118,13 @@ impl Quorum {
     /// Names the nodes that have kept an attempt from starting.
     fn timeout_error(&self, request: &AcquireRequest, shard: ShardId) -> LockError {
         let now = self.runtime.now();
-        let failure = |lag: Option<Lag>| match lag {
-            Some(lag) if lag.age(now) <= lag.target(self.node_timeout) => None,
-            Some(_) => Some(Err(self.deadline().missed())),
-            None => Some(Err("it is unreachable, or its vote does not count".into())),
+        let failure = |node: &Arc<dyn Node>| {
+            let is_in_time = |lag: Lag| lag.age(now) <= lag.target(self.node_timeout);
+            let is_behind = !node.lag(shard).is_some_and(is_in_time);
+            let timeout = || is_behind.then(|| self.deadline().missed());
+            node.known_failure(shard).or_else(timeout).map(Err)
         };
-        let replies: Vec<_> = self
-            .nodes
-            .iter()
-            .map(|node| failure(node.lag(shard)))
-            .collect();
+        let replies: Vec<_> = self.nodes.iter().map(failure).collect();
         refusal::error(self, request, Decision::NoQuorum, &replies)
     }
 

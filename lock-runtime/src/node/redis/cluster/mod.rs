@@ -23,7 +23,7 @@ use super::keys;
 use super::keys::SLOTS;
 use super::managed_connection::ManagedConnection;
 use crate::node::connect_error::ConnectError;
-use crate::node::{Deadline, Health, Lag, NodeError, ShardId};
+use crate::node::{Deadline, Health, NodeError, ShardId};
 use crate::telemetry::{RecentReasons, report};
 use crate::util::time::Backoff;
 use survey::ClusterView;
@@ -109,9 +109,8 @@ impl Cluster {
         ShardId(shard.and_then(|shard| shard.slot).unwrap_or_default())
     }
 
-    pub(super) fn lag(&self, ShardId(slot): ShardId) -> Option<Lag> {
-        let owner = self.known.borrow().owner(slot);
-        owner?.lag()
+    pub(super) fn server_of(&self, ShardId(slot): ShardId) -> Option<Arc<ManagedConnection>> {
+        self.known.borrow().owner(slot)
     }
 
     /// Returns the server that owns `slot`, waiting for the first slot map if necessary.
