@@ -51,17 +51,22 @@ impl Holders {
         let key = options.first_key();
         let now = quorum.runtime.now();
         let earlier = self.take(&key);
-        let seen = match holder {
-            Some(holder) => {
-                Some(Observation::new(quorum, options, holder, sent_at).continuing(earlier))
+        let seen = match (holder, earlier) {
+            (Some(holder), earlier) => {
+                let seen = Observation::new(quorum, options, holder, sent_at).continuing(earlier);
+                let seems_dead = options.extend && seen.expires.is_some();
+                if !seems_dead && !seen.has_expired(now) {
+                    seen.warn_if_stuck(quorum, options);
+                }
+                seen
             }
-            None => earlier.filter(|seen| seen.has_expired(now)),
+            // A lock that disappears before its expiry was released.
+            (None, Some(seen)) => Observation {
+                expires: seen.expires.filter(|expires| *expires <= now),
+                ..seen
+            },
+            (None, None) => return,
         };
-        let Some(seen) = seen else { return };
-        let seems_dead = options.extend && seen.expires.is_some();
-        if !seems_dead && !seen.has_expired(now) {
-            seen.warn_if_stuck(quorum, options);
-        }
         let mut all = self.seen.locked();
         if all.len() >= MAX_KEYS {
             all.clear();
@@ -70,17 +75,23 @@ impl Holders {
         self.has_keys.store(true, Ordering::Relaxed);
     }
 
-    /// Forgets the holder once a call has acquired the lock (`runs`) or found the work done. Logs a warning if the call
-    /// takes over a lock that expired without a release.
-    pub(super) fn end_wait(&self, quorum: &Quorum, options: &LockOptions, runs: bool) {
+    /// Forgets the holder once a call has acquired the lock (`runs`) or found the work done, and returns it if it was
+    /// seen recently. Logs a warning if the call takes over a lock that expired without a release.
+    pub(super) fn end_wait(
+        &self,
+        quorum: &Quorum,
+        options: &LockOptions,
+        runs: bool,
+    ) -> Option<LockOwner> {
         if !self.has_keys.load(Ordering::Relaxed) {
-            return;
+            return None;
         }
         let name = options.name;
-        if let Some(seen) = self.take(&options.first_key())
-            && runs
+        let is_recent =
+            |seen: &Observation| quorum.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
+        let seen = self.take(&options.first_key()).filter(is_recent)?;
+        if runs
             && seen.has_expired(quorum.runtime.now())
-            && quorum.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
             tracing::warn!(
@@ -90,6 +101,7 @@ impl Holders {
                 "taking over a lock that expired without a release; its holder may have crashed during this work"
             );
         }
+        Some(seen.owner)
     }
 
     /// Discards the expected expiry when a call gives up waiting, because this process will not see whether the lock is

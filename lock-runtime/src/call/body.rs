@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use super::Guard;
 use crate::error::LockError;
+use crate::jobs;
 use crate::lease::Lease;
 use crate::lease::current::{self, Running};
 
@@ -145,8 +146,10 @@ impl LeaseShare {
 
 impl Drop for LeaseShare {
     fn drop(&mut self) {
-        if self.0.inner().functions.fetch_sub(1, Ordering::AcqRel) == 1 {
-            drop(self.0.inner().release());
+        let lease = self.0.inner();
+        if lease.functions.fetch_sub(1, Ordering::SeqCst) == 1 {
+            drop(lease.release());
+            jobs::log::ensure_end(lease);
         }
     }
 }

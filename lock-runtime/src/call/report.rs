@@ -7,6 +7,7 @@ use super::outcome::{NotRun, Success};
 use crate::error::{LockError, Redacted, without_keys};
 use crate::jobs;
 use crate::lease::inner_jobs::InnerJobs;
+use crate::lease::job_run::BodyEnd;
 use crate::lease::{Lease, LeaseInner};
 use crate::options::Storage;
 use crate::quorum::NotAcquired;
@@ -85,8 +86,11 @@ impl Guard {
     /// cancellation.
     pub(super) fn report_cancellation(&self) {
         self.count_transaction(TransactionOutcome::Failed);
-        if !std::thread::panicking() {
-            let lease = self.lease().inner();
+        let lease = self.lease().inner();
+        if std::thread::panicking() {
+            lease.end_run(BodyEnd::Panicked);
+        } else {
+            lease.end_run(BodyEnd::Cancelled);
             lease.quorum.counters.cancelled.add();
             lease.metrics.cancelled(Cancellation::Stopped);
         }
@@ -109,6 +113,7 @@ impl Guard {
         if let Some(left_out) = CALL_LINES.may_log(name, "stopped") {
             tracing::error!(name, error = %Redacted(&error), left_out, "function stopped: its lock was lost");
         }
+        self.lease().inner().end_run(BodyEnd::Lost);
         self.count_transaction(TransactionOutcome::Lost);
         self.span.end("lost");
         error
@@ -124,6 +129,7 @@ impl Guard {
             Ok(Success::Superseded(_)) => self.count_transaction(TransactionOutcome::Replayed),
             Ok(Success::Unconfirmed) => self.count_transaction(TransactionOutcome::Unknown),
         }
+        self.lease().inner().end_run(BodyEnd::Returned);
         self.span.end("done");
     }
 

@@ -239,7 +239,7 @@ impl Call<'_> {
 
     /// Builds the error for a call that is skipped because of the last-run record `last`, normally `AlreadyDone`.
     fn skip_error(&self, last: &KeptRecord) -> LockError {
-        if let Err(error) = mistakes::check_record(&self.options, last) {
+        if let Err(error) = mistakes::check_record(self.manager, &self.options, last) {
             return error;
         }
         let mut last_run = LastRun::from(last);
@@ -266,7 +266,6 @@ pub(crate) fn note_success(manager: &ManagerInner, options: &LockOptions, last: 
 
 /// Records and logs the start of a run, just before the job's body executes.
 pub(crate) fn started(lease: &LeaseInner) {
-    lease.job_started.get_or_init(|| lease.quorum.runtime.now());
     InnerJobs::count(true);
     log::started(lease);
 }
@@ -287,10 +286,7 @@ pub(crate) fn ended(lease: &LeaseInner) {
         );
     }
     if lease.job_has_succeeded() {
-        // If the database showed the job as already done, the body never started, so there is no run to log.
-        if lease.job_started.get().is_some() {
-            log::succeeded(lease);
-        }
+        log::succeeded(lease);
         let due = options.schedule.and_then(Schedule::due);
         lease
             .metrics

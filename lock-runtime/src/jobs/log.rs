@@ -1,8 +1,10 @@
-//! Logs the start and the success of each run, so that an operator can see whether a job ran.
+//! Logs the start of each run and one line for its end, so that an operator can see whether a job ran.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use crate::lease::LeaseInner;
+use crate::lease::job_run::BodyEnd;
 use crate::quorum::Schedule;
 use crate::util::fmt::Utc;
 use crate::util::wall_clock::{after, span};
@@ -15,6 +17,12 @@ const MIN_INFO_PERIOD: Duration = Duration::from_secs(60);
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
+    if lease.run.started.set(lease.quorum.runtime.now()).is_ok() {
+        lease.quorum.lifecycle.unlogged_runs.enter();
+    }
+    if let Some(due) = due(lease) {
+        lease.run.due.get_or_init(|| due);
+    }
     let name = lease.options.name;
     if logs_at_info(lease) {
         tracing::info!(name, due = %due_text(lease), reason = reason(lease), "job started");
@@ -23,7 +31,30 @@ pub(super) fn started(lease: &LeaseInner) {
     }
 }
 
+/// Held while the end of a run is logged. A shutdown waits until it is dropped, because the process exits afterwards.
+pub(super) struct EndLine<'a>(&'a LeaseInner);
+
+impl<'a> EndLine<'a> {
+    /// Returns `None` if the run never started, or if its end has been logged.
+    pub(super) fn claim(lease: &'a LeaseInner) -> Option<Self> {
+        lease.run.started.get()?;
+        let was_logged = lease.run.is_end_logged.swap(true, Ordering::AcqRel);
+        (!was_logged).then(|| Self(lease))
+    }
+}
+
+impl Drop for EndLine<'_> {
+    fn drop(&mut self) {
+        self.0.quorum.lifecycle.unlogged_runs.leave();
+    }
+}
+
 pub(super) fn succeeded(lease: &LeaseInner) {
+    // If the database showed the job as already done, the body never started, so there is no run to log.
+    if lease.run.started.get().is_none() {
+        return;
+    }
+    let _line = EndLine::claim(lease);
     let name = lease.options.name;
     let took = lease.run_time();
     let (inner_ran, inner_skipped) = lease.inner_jobs.counts();
@@ -32,6 +63,78 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     } else {
         tracing::debug!(name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
     }
+}
+
+/// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the
+/// run, and it takes effect for the later of the two.
+pub(crate) fn ensure_end(lease: &LeaseInner) {
+    let is_pending = lease.run.awaits_repeat.load(Ordering::SeqCst)
+        || lease.functions.load(Ordering::SeqCst) > 0;
+    if is_pending {
+        return;
+    }
+    let Some(_line) = EndLine::claim(lease) else {
+        return;
+    };
+    let ended = lease.run.ended.get();
+    let body = ended.map_or(BodyEnd::Cancelled, |end| end.body);
+    let outcome = match body {
+        BodyEnd::Returned => "failed",
+        BodyEnd::Lost => "lost",
+        BodyEnd::Panicked => "panicked",
+        BodyEnd::Cancelled => "cancelled",
+    };
+    let name = lease.options.name;
+    let took = lease.run_time();
+    let lost_its_repeat = lease.run.lost_its_repeat.load(Ordering::Acquire);
+    if lost_its_repeat && was_stopped_for_shutdown(lease) {
+        stopped_for_shutdown(lease, outcome);
+    } else if lost_its_repeat && body == BodyEnd::Cancelled {
+        tracing::warn!(
+            name,
+            due = %due_text(lease),
+            ?took,
+            "job cancelled, because repeat was dropped; spawn repeat, and call shutdown before the process exits"
+        );
+    } else if logs_at_info(lease) {
+        tracing::info!(name, due = %due_text(lease), ?took, outcome, "job ended without success");
+    } else {
+        tracing::debug!(name, due = %due_text(lease), ?took, outcome, "job ended without success");
+    }
+}
+
+/// Whether an unsuccessful run is an expected part of a shutdown. A panic never is.
+pub(super) fn was_stopped_for_shutdown(lease: &LeaseInner) -> bool {
+    match lease.run.ended.get() {
+        Some(end) => end.was_shutting_down && end.body != BodyEnd::Panicked,
+        None => lease.is_shutting_down(),
+    }
+}
+
+pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
+    let name = lease.options.name;
+    if can_start_elsewhere(lease) {
+        tracing::info!(name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
+    } else {
+        tracing::error!(
+            name,
+            due = %due_text(lease),
+            error,
+            "job stopped for a shutdown after its catch-up window had closed, so no replica continues it; \
+             request a run with `lockctl rerun KEY --now --yes`"
+        );
+    }
+}
+
+/// Whether another replica may start the job now, for this due time or a later one.
+fn can_start_elsewhere(lease: &LeaseInner) -> bool {
+    let Some(Schedule::Cron(own)) = lease.options.schedule else {
+        return true;
+    };
+    let now = lease.quorum.wall_clock.now();
+    // Only the run's own window includes the time that a rerun request has added.
+    let latest = lease.options.timetable().and_then(|it| it.at(now));
+    own.is_open(now) || latest.is_some_and(|window| window.is_open(now))
 }
 
 fn logs_at_info(lease: &LeaseInner) -> bool {
@@ -61,11 +164,15 @@ fn due(lease: &LeaseInner) -> Option<SystemTime> {
 
 fn due_text(lease: &LeaseInner) -> String {
     let tick = lease.options.schedule.map_or(0, |it| it.job().tick);
-    due(lease).map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
+    let due = lease.run.due.get().copied();
+    due.map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
 }
 
 fn reason(lease: &LeaseInner) -> &'static str {
     let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > MAX_ON_TIME_DELAY);
+    if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
+        return "takeover";
+    }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.
     match (is_late, lease.last_run().is_none() && lease.was_granted()) {
         (true, true) => "late catch-up without an earlier record",

@@ -5,7 +5,7 @@
 pub(crate) mod call;
 #[cfg(feature = "cron")]
 pub(crate) mod cron;
-mod log;
+pub(crate) mod log;
 mod method;
 mod mistakes;
 pub(crate) mod repeat;

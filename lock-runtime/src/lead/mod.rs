@@ -265,11 +265,6 @@ impl Term {
 
     /// Waits until a shutdown starts. This method is cancel safe.
     pub async fn shutting_down(&self) {
-        self.0
-            .inner()
-            .quorum
-            .lifecycle
-            .wait_until_closed(Origin::New)
-            .await;
+        self.0.shutting_down().await;
     }
 }

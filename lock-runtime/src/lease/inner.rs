@@ -2,7 +2,7 @@
 //! guarded function share it.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::Notify;
 
 use super::inner_jobs::InnerJobs;
+use super::job_run::JobRun;
 use super::nesting::Nesting;
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket, renewal_delay};
@@ -32,8 +33,7 @@ pub struct LeaseInner {
     pub(crate) options: LockOptions,
     pub(crate) metrics: CallMetrics,
     acquired: Instant,
-    /// When the body of a job started, which can be after a wait for its database.
-    pub(crate) job_started: OnceLock<Instant>,
+    pub(crate) run: JobRun,
     /// The fencing token, if the caller requested one.
     pub(crate) fence: Option<u64>,
     pub(super) permit: u16,
@@ -108,7 +108,7 @@ impl LeaseInner {
             options,
             metrics,
             acquired,
-            job_started: OnceLock::new(),
+            run: JobRun::default(),
             fence,
             permit,
             expiry,

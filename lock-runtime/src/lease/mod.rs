@@ -3,6 +3,7 @@
 pub(crate) mod current;
 mod inner;
 pub(crate) mod inner_jobs;
+pub(crate) mod job_run;
 mod nesting;
 mod no_return;
 mod overrun;
@@ -20,7 +21,7 @@ use crate::key::{LockKey, PerKey};
 use crate::local_queue::Turn;
 use crate::options::LockOptions;
 use crate::quorum::expiry::End;
-use crate::quorum::{Grant, Quorum, Unconfirmed};
+use crate::quorum::{Grant, Origin, Quorum, Unconfirmed};
 use crate::telemetry::{CALL_LINES, CallMetrics, Loss};
 
 pub(crate) use inner::LeaseInner;
@@ -106,6 +107,37 @@ impl Lease {
     /// Waits until the lock is lost. This method is cancel-safe.
     pub async fn lost(&self) {
         self.0.ended().await;
+    }
+
+    /// Returns whether the lock manager's [`shutdown`](crate::LockManager::shutdown) has started.
+    ///
+    /// Check it between the items of a long job, and return `Err` to stop early. Another replica then continues at
+    /// once, instead of after the grace period. **Do not return `Ok`**, which records the job as done.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # async fn export(_customer: u32) {}
+    /// #[lock_runtime::distributed_lock(key = "job:export", every = "1h", lease = lease)]
+    /// async fn export_all(customers: Vec<u32>) -> std::io::Result<()> {
+    ///     for customer in customers {
+    ///         if lease.is_shutting_down() {
+    ///             return Err(std::io::Error::other(format!("stopped before customer {customer}")));
+    ///         }
+    ///         export(customer).await;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    #[must_use]
+    pub fn is_shutting_down(&self) -> bool {
+        self.0.is_shutting_down()
+    }
+
+    /// Waits until a shutdown starts. See [`is_shutting_down`](Self::is_shutting_down). This method is cancel-safe.
+    pub async fn shutting_down(&self) {
+        let lifecycle = &self.0.quorum.lifecycle;
+        lifecycle.wait_until_closed(Origin::New).await;
     }
 
     /// Returns how long the lock remains valid without another renewal, or zero if it has been lost or released.
@@ -310,6 +342,10 @@ impl Lease {
 }
 
 impl LeaseInner {
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        !self.quorum.lifecycle.is_open()
+    }
+
     /// Builds the `Lost` error that explains why this lease ended.
     pub(crate) fn lost_error(&self, end: End) -> LockError {
         let reason = match end {

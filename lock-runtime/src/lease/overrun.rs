@@ -9,7 +9,7 @@ use crate::telemetry::{STUCK_LINES, report};
 impl LeaseInner {
     /// How long the body of this job has been running.
     pub(crate) fn run_time(&self) -> Duration {
-        let started = self.job_started.get();
+        let started = self.run.started.get();
         started.map_or(Duration::ZERO, |at| self.quorum.runtime.since(*at))
     }
 

@@ -88,9 +88,13 @@ async fn finish(manager: &ManagerInner, grace: Duration) {
             .wait_while_releasing(cleanup_timeout, lifecycle.grants.wait())
             .await;
     }
-    // The process is about to exit, so this is the last chance for the releases.
+    // The process is about to exit, so this is the last chance for the releases and for the log lines of jobs.
+    let remaining_work = async {
+        lifecycle.unlogged_runs.wait().await;
+        lifecycle.releases.wait().await;
+    };
     manager
         .quorum
-        .wait_while_releasing(cleanup_timeout, lifecycle.releases.wait())
+        .wait_while_releasing(cleanup_timeout, remaining_work)
         .await;
 }

@@ -31,6 +31,8 @@ pub(crate) struct Lifecycle {
     pub(crate) grants: WaitGroup,
     /// Counts the releases that are still waiting for a node's confirmation.
     pub(crate) releases: WaitGroup,
+    /// Counts the runs of jobs whose end has not been logged yet.
+    pub(crate) unlogged_runs: WaitGroup,
     executed_releases: AtomicUsize,
 }
 

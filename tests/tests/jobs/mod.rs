@@ -2,6 +2,7 @@
 
 mod closures;
 mod cron;
+mod deploy;
 mod every;
 mod lead;
 mod log;

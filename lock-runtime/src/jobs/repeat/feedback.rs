@@ -2,6 +2,7 @@
 //! caller, so they are passed through a task-local.
 
 use std::collections::{HashMap, HashSet};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::error::LockError;
+use crate::jobs::log;
 use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current};
 use crate::manager::ManagerInner;
@@ -57,6 +59,41 @@ pub(crate) struct JobReport {
     pub(crate) at: Instant,
     /// On success, the lease, which later shows whether the run succeeded, and the previous run's last-run record.
     pub(crate) acquired: Result<(Arc<LeaseInner>, Option<KeptRecord>), NotAcquired>,
+    _run: Option<AwaitedRun>,
+}
+
+/// Leaves the line for a failed run to `repeat`, until this is dropped.
+struct AwaitedRun(Arc<LeaseInner>);
+
+impl AwaitedRun {
+    fn new(lease: &Lease) -> Self {
+        let run = &lease.inner().run;
+        run.awaits_repeat.store(true, Ordering::SeqCst);
+        Self(lease.shared())
+    }
+}
+
+impl Drop for AwaitedRun {
+    fn drop(&mut self) {
+        self.0.run.awaits_repeat.store(false, Ordering::SeqCst);
+        log::ensure_end(&self.0);
+    }
+}
+
+/// Marks the running jobs if `repeat` is dropped during a call of its closure.
+struct CallInProgress<'a>(Option<&'a Reports>);
+
+impl Drop for CallInProgress<'_> {
+    fn drop(&mut self) {
+        let Some(reports) = self.0 else { return };
+        for report in reports.by_job.locked().values() {
+            if let Ok((lease, _)) = &report.acquired
+                && lease.run.ended.get().is_none()
+            {
+                lease.run.lost_its_repeat.store(true, Ordering::Release);
+            }
+        }
+    }
 }
 
 impl JobReport {
@@ -111,7 +148,14 @@ impl Reports {
             invalid_keys,
             tasks: watch::Sender::new(()),
         });
-        let output = REPORTS.scope(Arc::clone(&reports), call).await;
+        let output = {
+            let call = pin!(REPORTS.scope(Arc::clone(&reports), call));
+            // Declared after the call, so that it is dropped while the jobs are still running.
+            let mut in_progress = CallInProgress(Some(&reports));
+            let output = call.await;
+            in_progress.0.take();
+            output
+        };
         let tasks = async { drop(timeout(LATE_TASK_TIMEOUT, reports.tasks.closed()).await) };
         manager.acquirer.pause(tasks).await?;
         if let Some(error) = reports.invalid.get() {
@@ -196,6 +240,7 @@ impl Reports {
                 Ok(lease) => Ok((lease.shared(), lease.inner().last_run())),
                 Err(error) => Err(error.clone()),
             },
+            _run: acquired.as_ref().ok().map(AwaitedRun::new),
         };
         let mut by_job = self.by_job.locked();
         // If the closure calls a job twice, a skipped call must not overwrite the report of a run.
@@ -204,7 +249,10 @@ impl Reports {
                 .get(&id(options))
                 .is_none_or(|earlier| earlier.acquired.is_err())
         {
-            by_job.insert(id(options), report);
+            let replaced = by_job.insert(id(options), report);
+            // Dropping a report can log a line, so unlock first.
+            drop(by_job);
+            drop(replaced);
         }
     }
 }

@@ -45,8 +45,12 @@ impl LockManager {
     /// One replica runs the job, while the others stand by to take over. If the job returns `Err` or panics, the failure
     /// is logged and the job is [retried](Repeat::attempts).
     ///
-    /// When a [`shutdown`](Self::shutdown) starts, the future waits for the current call and returns `Ok`. It returns
-    /// an error only if a job's settings are invalid or the manager's runtime has no timer.
+    /// When a [`shutdown`](Self::shutdown) starts, the future waits for the current call and returns `Ok`. A long job
+    /// should [stop early](crate::Lease::is_shutting_down), so that another replica can continue it. The future returns an
+    /// error only if a job's settings are invalid or the manager's runtime has no timer.
+    ///
+    /// **Spawn it rather than combining it with your server's future.** `select!` cancels a running job when the server
+    /// ends, and `join!` does not end until `shutdown` is called.
     ///
     /// # Examples
     ///
@@ -67,7 +71,7 @@ impl LockManager {
     /// # When the closure is called
     ///
     /// The closure runs inside [`scope`](Self::scope). It is also called when no job is due, so keep all work inside the
-    /// jobs.
+    /// jobs. With the builder API, return `request.run(…).await?`, so that the log has the job's own error.
     ///
     /// | If the last call | The next call is made |
     /// |---|---|

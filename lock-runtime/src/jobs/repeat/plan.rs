@@ -11,7 +11,9 @@ use super::feedback::{JobId, JobReport, Pause};
 use super::missed::Missed;
 use crate::acquire::TAKEOVER_TIME;
 use crate::error::LockError;
+use crate::jobs::log::{self, EndLine};
 use crate::jobs::rerun;
+use crate::lease::LeaseInner;
 use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, Kept};
 use crate::options::LockOptions;
@@ -191,7 +193,8 @@ impl Plan {
                 let inner = lease.inner_jobs.unfinished();
                 let inner =
                     inner.map(|name| format!("the job `{name}` inside it has not finished"));
-                self.record_failure(report, schedule, attempts, failure.or(inner.as_deref()))
+                let error = failure.or(inner.as_deref()).unwrap_or("unknown");
+                self.record_failure(report, lease, schedule, attempts, error)
             }
             (Ok((_, last)), Schedule::Every(every)) => {
                 self.failures = None;
@@ -235,9 +238,10 @@ impl Plan {
     fn record_failure(
         &mut self,
         report: &JobReport,
+        lease: &LeaseInner,
         schedule: Schedule,
         attempts: u32,
-        failure: Option<&str>,
+        error: &str,
     ) -> Wake {
         let quorum = &report.manager.quorum;
         let now = quorum.runtime.now();
@@ -262,14 +266,18 @@ impl Plan {
         let parts = attempts.saturating_sub(attempt).saturating_add(1);
         let until = later(now, end.saturating_duration_since(now) / parts);
         let name = report.options.name;
-        let error = failure.unwrap_or("unknown");
         let takeover = later(now, head_start(report, quorum.wall_clock.now()));
         let retry = if until.max(takeover) < end {
             Utc(after(quorum.wall_clock.now(), until.max(takeover) - now)).to_string()
         } else {
             "none: this process has given up until the job is due again".to_owned()
         };
-        tracing::error!(name, error, attempt, attempts, retry, "job failed");
+        let _line = EndLine::claim(lease);
+        if log::was_stopped_for_shutdown(lease) {
+            log::stopped_for_shutdown(lease, error);
+        } else {
+            tracing::error!(name, error, attempt, attempts, retry, "job failed");
+        }
         let (until, wake) = match schedule {
             // After the last attempt, pause until slightly past the end of the window, because the monotonic clock and
             // the wall clock never agree exactly.
@@ -318,7 +326,7 @@ impl Plan {
     fn announce(&mut self, report: &JobReport, wake: Option<&Wake>) {
         let quorum = &report.manager.quorum;
         let next = match (report.options.schedule, wake) {
-            _ if self.is_announced => return,
+            _ if self.is_announced || !quorum.lifecycle.is_open() => return,
             (_, Some(Wake::At(at))) => after(
                 quorum.wall_clock.now(),
                 at.saturating_duration_since(quorum.runtime.now()),

@@ -1,0 +1,58 @@
+//! The progress of a job's run, which its log lines describe.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Instant, SystemTime};
+
+use super::LeaseInner;
+use crate::node::LockOwner;
+
+#[derive(Debug, Default)]
+pub(crate) struct JobRun {
+    /// When the body started, which can be after a wait for its database.
+    pub(crate) started: OnceLock<Instant>,
+    /// When the run was due. With `every`, that depends on the last-run record, which is gone after the release.
+    pub(crate) due: OnceLock<SystemTime>,
+    /// Whether this process waited for another holder that ended without a success.
+    pub(crate) is_takeover: AtomicBool,
+    pub(crate) ended: OnceLock<RunEnd>,
+    /// Whether `repeat` will log a failure. It does so after the release, once its closure has returned the error.
+    pub(crate) awaits_repeat: AtomicBool,
+    /// Whether `repeat` was dropped while the body was running.
+    pub(crate) lost_its_repeat: AtomicBool,
+    pub(crate) is_end_logged: AtomicBool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RunEnd {
+    pub(crate) body: BodyEnd,
+    pub(crate) was_shutting_down: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BodyEnd {
+    Returned,
+    Lost,
+    Panicked,
+    Cancelled,
+}
+
+impl LeaseInner {
+    /// Records that this process waited for `holder` before it acquired the lock.
+    pub(crate) fn follow(&self, holder: &LockOwner) {
+        let last_run = self.last_run();
+        let has_succeeded = last_run.is_some_and(|last| last.record.owner == *holder);
+        let is_takeover = &self.run.is_takeover;
+        is_takeover.store(!has_succeeded, Ordering::Release);
+    }
+
+    /// Records how the body of a job has ended, unless that is already known.
+    pub(crate) fn end_run(&self, body: BodyEnd) {
+        if self.options.is_job() {
+            self.run.ended.get_or_init(|| RunEnd {
+                body,
+                was_shutting_down: self.is_shutting_down(),
+            });
+        }
+    }
+}
