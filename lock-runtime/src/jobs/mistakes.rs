@@ -1,5 +1,7 @@
 //! Detects configuration mistakes that would make a job be skipped for days, or run on every replica.
 
+use std::time::Duration;
+
 use crate::error::{LastRun, LockError};
 use crate::manager::ManagerInner;
 use crate::node::KeptRecord;
@@ -11,6 +13,10 @@ use crate::util::mutex::Locked;
 
 /// The maximum number of job keys that a manager tracks to detect two jobs sharing a key.
 const MAX_KEYS: usize = 4096;
+
+/// How long an earlier version of a job may still run after this manager has started. A run with another schedule after
+/// that time is taken as proof of a second job.
+const LONGEST_ROLLOUT: Duration = Duration::from_secs(3600);
 
 /// Warns if the tick looks like the current time, or if a different job has used the same key on this manager.
 pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
@@ -36,9 +42,13 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
     }
 }
 
-/// Checks the last-run record that caused a call to be skipped. Warns if the record has a different schedule or a later
-/// tick, and fails if the two ticks appear to use different units.
-pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result<(), LockError> {
+/// Checks the last-run record that caused a call to be skipped. Logs a line if the record has a different schedule or a
+/// later tick, and fails if the two ticks appear to use different units.
+pub(super) fn check_record(
+    manager: &ManagerInner,
+    options: &LockOptions,
+    record: &KeptRecord,
+) -> Result<(), LockError> {
     let Some(schedule) = options.schedule else {
         return Ok(());
     };
@@ -53,15 +63,7 @@ pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result
         _ => !every.is_zero(),
     };
     if has_other_schedule {
-        let kind = if every.is_zero() {
-            "cron or tick".to_owned()
-        } else {
-            format!("every {}", HumanDuration(every))
-        };
-        warn_of_shared_key(
-            options,
-            &format!("a job of {} ({kind}) that {last}", last.owner),
-        );
+        log_other_schedule(manager, options, &last, every);
     }
     let tick = schedule.job().tick;
     let stored = last.tick;
@@ -69,7 +71,7 @@ pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result
         return Ok(());
     }
     check_unit(options, &last)?;
-    if let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
+    if !has_other_schedule && let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
         tracing::warn!(
             name,
             left_out,
@@ -77,6 +79,35 @@ pub(super) fn check_record(options: &LockOptions, record: &KeptRecord) -> Result
         );
     }
     Ok(())
+}
+
+/// A record does not name its function, so only its age can tell a second job from a changed schedule.
+fn log_other_schedule(
+    manager: &ManagerInner,
+    options: &LockOptions,
+    last: &LastRun,
+    every: Duration,
+) {
+    let kind = if every.is_zero() {
+        "cron or tick".to_owned()
+    } else {
+        format!("every {}", HumanDuration(every))
+    };
+    let other = format!("a job of {} ({kind}) that {last}", last.owner);
+    let uptime = manager.quorum.runtime.since(manager.created);
+    if uptime.saturating_sub(last.age) > LONGEST_ROLLOUT {
+        warn_of_shared_key(options, &other);
+    } else if SETTING_LINES
+        .may_log(options.name, "other schedule")
+        .is_some()
+    {
+        let job = describe(options);
+        tracing::info!(
+            job,
+            other,
+            "the last run had another schedule: either the schedule has changed, or this job and another one share a key"
+        );
+    }
 }
 
 fn describe(options: &LockOptions) -> String {
@@ -90,6 +121,8 @@ fn describe(options: &LockOptions) -> String {
 
 fn warn_of_shared_key(options: &LockOptions, other: &str) {
     if SETTING_LINES.may_log(options.name, "shared key").is_some() {
+        // The cause is known, so suppress the line that offers two.
+        let _ = SETTING_LINES.may_log(options.name, "other schedule");
         let job = describe(options);
         tracing::warn!(
             job,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
@@ -22,6 +22,7 @@ pub(crate) struct ManagerInner {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) acquirer: Acquirer,
     pub(crate) max_ttl: Duration,
+    pub(crate) created: Instant,
     /// Whether jobs are due even after their `catch_up` window has closed. Set by `in_memory_all_due` for tests.
     pub(crate) all_jobs_are_due: bool,
     pub(crate) meters: Meters,
@@ -42,6 +43,7 @@ impl ManagerInner {
         let quorum = Arc::new(quorum);
         Self {
             acquirer: Acquirer::new(&quorum, max_ttl),
+            created: quorum.runtime.now(),
             quorum,
             max_ttl,
             all_jobs_are_due: false,

@@ -101,10 +101,41 @@ async fn jobs_that_share_a_key_are_named_once() {
         here.contains("nightly (every 1d)") && here.contains("frequent (every 5m)"),
         "{here}"
     );
+    assert!(here.starts_with("WARN") && elsewhere.starts_with("INFO"));
     assert!(
         elsewhere.contains("elsewhere (every 1d)") && elsewhere.contains("(every 5m)"),
         "{elsewhere}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn moving_a_schedule_to_an_earlier_time_is_no_warning() {
+    logs::capture();
+    let run = |cron| pod().lock("job").cron(cron).run(|_| work());
+    set_clock(time("01 03:00"));
+    run("0 3 * * *").await.expect("due");
+    until("01 03:10").await;
+    for _ in 0..2 {
+        last_run(run("30 2 * * *").await);
+    }
+    assert_eq!(logged("WARN"), [""; 0]);
+    let [line] = &logged("share a key")[..] else {
+        panic!("{}", logs::captured())
+    };
+    assert!(line.starts_with("INFO") && line.contains("has changed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_schedule_that_outlasts_a_rollout_is_a_second_job() {
+    logs::capture();
+    let (one, other) = (pod(), pod());
+    let nightly = other.lock("job").name("nightly").every(DAY);
+    for (pause, warnings) in [(MINUTE * 10, 0), (MINUTE * 10, 0), (HOUR, 1)] {
+        sleep(pause).await;
+        every(&one, MINUTE * 5).await.expect("a new period");
+        last_run(nightly.clone().run(|_| work()).await);
+        assert_eq!(logged("two jobs share a key").len(), warnings);
+    }
 }
 
 #[tokio::test(start_paused = true)]
