@@ -194,6 +194,7 @@ impl LockManagerBuilder {
         } else {
             Runtime::own_thread().map_err(|error| ConfigError::Thread(error.to_string()))?
         };
+        log_start(&self.prefix, self.max_ttl, &read);
         let (drivers, driving) = Drivers::new();
         if !embedded {
             runtime.spawn(driving);
@@ -296,6 +297,22 @@ impl LockManagerBuilder {
         }
         Ok(())
     }
+}
+
+/// Logs the settings on which all replicas must agree, so that an operator can compare them.
+fn log_start(prefix: &str, max_ttl: Duration, nodes: &[ParsedNode]) {
+    let names = nodes.iter().map(|node| match node {
+        ParsedNode::Memory(node) => node.name().to_string(),
+        ParsedNode::Server(server) if server.login.db() == 0 => server.name.to_string(),
+        ParsedNode::Server(server) => format!("{}/{}", server.name, server.login.db()),
+    });
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        prefix,
+        ?max_ttl,
+        nodes = names.collect::<Vec<_>>().join(","),
+        "lock manager started"
+    );
 }
 
 #[cfg(test)]

@@ -102,10 +102,11 @@ impl Run {
                 LockError::AlreadyDone { .. } | LockError::NotDue { .. } => 0,
                 _ => return Err(error.into()),
             };
-            let hint = if error.is_not_due() {
-                "; a longer --catch-up permits a late run"
-            } else {
-                ""
+            let hint = match options.schedule() {
+                Some(Ok(schedule)) if error.is_not_due() => format!(
+                    "; its schedule is {schedule}, so set --zone if you meant another time zone, or a longer --catch-up to permit a late run"
+                ),
+                _ => String::new(),
             };
             let message = (!options.quiet).then(|| format!("{error}{hint}"));
             Err(Exit { status, message })
@@ -150,7 +151,9 @@ fn start_log(options: &Options) {
     let filter = match (options.repeat, options.quiet) {
         _ if options.verbose => all(LevelFilter::DEBUG),
         (true, true) => all(LevelFilter::ERROR),
-        (true, false) => all(LevelFilter::INFO),
+        (true, false) => {
+            all(LevelFilter::INFO).with_target("lock_runtime::config", LevelFilter::WARN)
+        }
         (false, true) => return,
         // A single run reports its failure in one message, so log only the warnings that this message does not cover.
         (false, false) => all(LevelFilter::OFF)

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{ArgGroup, value_parser};
-use lock_runtime::{Cron, LockManager, LockRequest, OnLost, Once, Tick};
+use lock_runtime::{Cron, CronError, LockManager, LockRequest, OnLost, Once, Tick};
 
 use crate::exit::{Exit, USAGE, warn};
 use crate::settings::duration;
@@ -105,10 +105,8 @@ impl Options {
                 "--permits needs exactly one --key; take the other keys with a second lockctl",
             ));
         }
-        if let Some(text) = &self.cron {
-            let zone = self.zone.as_deref().unwrap_or("UTC");
-            let cron = text.parse::<Cron>().and_then(|cron| cron.zone(zone));
-            cron.map_err(|error| Exit::new(USAGE, error))?;
+        if let Some(Err(error)) = self.schedule() {
+            return Err(Exit::new(USAGE, error));
         }
         for key in &self.key {
             if !key.trim().is_empty() && (key.trim() != key || key.contains(char::is_control)) {
@@ -118,6 +116,15 @@ impl Options {
             }
         }
         Ok(())
+    }
+
+    /// Returns the `--cron` expression in the time zone that applies to it.
+    pub(super) fn schedule(&self) -> Option<Result<Cron, CronError>> {
+        let cron = self.cron.as_ref()?.parse::<Cron>();
+        Some(match &self.zone {
+            Some(zone) => cron.and_then(|cron| cron.zone(zone)),
+            None => cron,
+        })
     }
 
     pub(super) fn request(&self, locks: &LockManager) -> LockRequest {

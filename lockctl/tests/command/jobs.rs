@@ -6,7 +6,7 @@ use lock_runtime::{LockError, LockManager};
 use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, eventually, patient_builder};
 
-use crate::site::Site;
+use crate::site::{Site, assert_end};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -112,4 +112,75 @@ async fn a_moved_job_skips_the_run_that_its_old_scheduler_made() {
             .unwrap_err()
             .is_already_done()
     );
+}
+
+/// A schedule that was last due about twelve hours ago, in UTC and in Berlin.
+fn half_a_day_away() -> String {
+    let hours = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600;
+    format!("0 {} * * *", (hours + 12) % 24)
+}
+
+#[test]
+fn a_skipped_job_names_its_zone() {
+    let (site, cron) = (Site::start(1), half_a_day_away());
+    for (flags, zone) in [
+        (format!("--cron '{cron}'"), "UTC"),
+        (format!("--cron '{cron}' --zone Europe/Berlin"), "Berlin"),
+        (format!("--cron 'CRON_TZ=Europe/Berlin {cron}'"), "Berlin"),
+    ] {
+        let (_, message) = site.assert(&format!("lockctl run --key k {flags} -- false"), 0);
+        for part in [zone, "--zone", "--catch-up"] {
+            assert!(message.contains(part), "{part}: {message}");
+        }
+    }
+}
+
+#[test]
+fn a_zone_from_a_file_may_end_with_whitespace() {
+    let site = Site::start(1);
+    for zone in ["Europe/Berlin ", "Europe/Berlin\r", "\u{feff}UTC\r\n"] {
+        let flags = format!("--wait 60s --cron '* * * * *' --zone '{zone}'");
+        site.assert(&format!("lockctl run --key k {flags} -- false"), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_command_that_stops_for_a_shutdown_is_no_error() {
+    let site = Site::start(1);
+    let mut replica = site.spawn("--every 1h --repeat", "echo held; exec sleep 100");
+    let mut log = String::new();
+    while !log.ends_with("held") {
+        log += &replica.line().await;
+    }
+    replica.terminate();
+    log += &assert_end(&mut replica, 0).await;
+    assert!(log.contains("stopped for a shutdown"), "{log}");
+    assert!(
+        !log.contains("ERROR") && !log.contains("manager started"),
+        "{log}"
+    );
+}
+
+/// The frequent line holds the shared lock when the nightly one starts.
+#[tokio::test]
+async fn crontab_lines_that_shared_a_flock_both_run() {
+    let site = Site::start(1);
+    let page = include_str!("../../../docs/lockctl.md");
+    let start = |schedule: &str, program: &str, script: &str| {
+        let line = page.lines().find_map(|line| line.strip_prefix(schedule));
+        // This makes the job due at any time of day.
+        let line = line.unwrap().replacen(" -- ", " --catch-up 25h -- ", 1);
+        Peer::start(site.shell(&line.replace(program, script)))
+    };
+    let script = "sh -c 'echo held; read line'";
+    let mut frequent = start("*/5 * * * * ", "./import-changes", script);
+    frequent.expect("held").await;
+    let mut nightly = start("0 3 * * * ", "./import-all", "echo imported");
+    eventually(DEADLINE, "the nightly line waits", || {
+        site.fleet.nodes_with_waiters() == 1
+    })
+    .await;
+    frequent.write_line("");
+    assert_end(&mut frequent, 0).await;
+    assert_eq!(assert_end(&mut nightly, 0).await, "imported");
 }

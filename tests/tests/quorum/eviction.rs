@@ -54,14 +54,20 @@ async fn each_manager_warns_once_even_if_it_reconnects() {
 }
 
 #[tokio::test]
-async fn the_warning_needs_a_known_limit_and_a_policy_that_evicts() {
+async fn a_policy_that_evicts_is_reported_if_the_limit_is_hidden() {
+    logs::capture();
+    let cache = server("64mb", "allkeys-lru");
+    let gateway = Gateway::hiding(&cache, &["maxmemory"]);
+    let _locks = connect(gateway.url()).await;
+    assert_eq!(warnings_after(1).await.len(), 1);
+}
+
+#[tokio::test]
+async fn there_is_no_warning_without_a_limit_or_a_policy_that_evicts() {
     logs::capture();
     let cache = server("64mb", "allkeys-lru");
     let safe = [server("0", "allkeys-lru"), server("64mb", "noeviction")];
-    let hidden = [
-        Gateway::hiding(&cache, &["maxmemory"]),
-        Gateway::hiding(&cache, &["maxmemory_policy"]),
-    ];
+    let hidden = [Gateway::hiding(&cache, &["maxmemory_policy"])];
     let mut managers = Vec::new();
     for url in safe
         .iter()

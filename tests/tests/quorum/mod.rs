@@ -7,6 +7,7 @@ mod fencing;
 mod foreign_values;
 mod full_memory;
 mod late_responses;
+mod log_causes;
 mod native_release;
 mod nodes_down;
 mod not_independent;

@@ -63,6 +63,8 @@ pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), Strin
 
 /// Looks up a time zone in the bundled tzdb, because system zone files can differ between replicas.
 pub(super) fn zone(name: &str) -> Result<TimeZone, String> {
+    // A name that was read from a file can have a line ending or a byte order mark.
+    let name = name.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
     let zone = TimeZoneDatabase::bundled().get(name).ok();
     zone.filter(|zone| !zone.is_unknown()).ok_or_else(|| {
         format!("unknown time zone {name:?}; use an IANA name, such as \"Europe/Berlin\"")

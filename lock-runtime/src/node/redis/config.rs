@@ -73,6 +73,16 @@ impl ServerConfig {
         keys::fence(&self.votes_key())
     }
 
+    /// Returns advice for a port that accepts a connection and then stays silent, as some TLS ports do if they receive
+    /// plain text. It is empty if that cannot be the cause.
+    pub(super) fn tls_hint(&self, address: &Address, has_responded: bool) -> &'static str {
+        if self.tls.is_none() && matches!(address, Address::Tcp(..)) && !has_responded {
+            " (if its port needs TLS, use rediss://)"
+        } else {
+            ""
+        }
+    }
+
     pub(super) fn timeouts(&self, handshake_timeout: Duration) -> Timeouts {
         Timeouts {
             request: self.node_timeout,

@@ -7,13 +7,13 @@ use super::config::ServerConfig;
 use super::info::read_info;
 use crate::telemetry::report;
 
-/// Warns, at most once per node, if the response to `INFO memory` shows both a memory limit and an eviction policy. A
-/// server that omits either field causes no warning.
+/// Warns, at most once per node, if the response to `INFO memory` shows an eviction policy, unless it also shows that
+/// there is no memory limit. Managed services can hide their limit.
 pub(super) fn warn_if_evicting(config: &ServerConfig, memory: redis::Value) {
     let memory: String = redis::from_redis_value(memory).unwrap_or_default();
     let info = read_info(&memory);
-    let has_limit = info.maxmemory.is_some_and(|limit| limit > 0);
-    let evicts = has_limit && !matches!(&*info.eviction, "" | "noeviction");
+    let may_have_limit = info.maxmemory != Some(0);
+    let evicts = may_have_limit && !matches!(&*info.eviction, "" | "noeviction");
     if evicts && !config.warned_of_eviction.swap(true, Ordering::Relaxed) {
         let node = Arc::clone(&config.name);
         let policy = info.eviction;

@@ -53,9 +53,19 @@ pub(super) struct History {
     lookup: NameLookup,
     /// Whether the last attempt to connect timed out.
     was_silent: bool,
+    /// The server process of the latest completed handshake.
+    identity: Option<Identity>,
 }
 
 impl History {
+    /// Records the server of a new connection, and returns whether it is known to differ from the previous one.
+    pub(super) fn is_another_server(&mut self, identity: &Identity) -> bool {
+        let before = self.identity.replace(identity.clone());
+        before.is_some_and(|before| {
+            before.is_known() && identity.is_known() && identity.has_restarted_since(&before)
+        })
+    }
+
     /// After a pause, a server receives the handshakes of all clients at once. If they all gave up just as early again,
     /// it would keep executing handshakes that no client waits for.
     fn handshake_timeout(&self, config: &ServerConfig) -> Duration {
@@ -110,7 +120,11 @@ async fn open_once(
     )
     .await;
     // The message names the first timeout, so that an outage is logged with one reason.
-    let late = || DownCause::Silent.because(format!("no answer to the handshake in {limit:.0?}"));
+    let late = || {
+        let has_responded = history.identity.is_some() || evidence.first_byte.get().is_some();
+        let hint = config.tls_hint(address, has_responded);
+        DownCause::Silent.because(format!("no answer to the handshake in {limit:.0?}{hint}"))
+    };
     let error = match opened.map_err(|_| late())? {
         Ok(opened) => return Ok(opened),
         Err(error) => error,

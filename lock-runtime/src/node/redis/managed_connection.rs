@@ -185,7 +185,10 @@ async fn keep_connected(config: Arc<ServerConfig>, state: watch::Sender<State>) 
             .is_err_and(|error| matches!(error.cause, DownCause::Login | DownCause::SentinelLogin));
         let reason = match connected {
             Ok((address, opened)) => {
-                log_connected(&opened.server, address, logged.take().is_some());
+                let is_back = logged.take().is_some();
+                let is_replaced = history.is_another_server(&opened.server.identity)
+                    && history.logged.admit("replaced");
+                log_connected(&opened.server, address, is_back, is_replaced);
                 let reason = serve(opened, group.as_mut(), &mut credentials, &state).await;
                 // Wake all waiters, because notifications may have been lost with the connection.
                 watches.all_changed();
@@ -306,14 +309,20 @@ fn log_problem(config: &ServerConfig, reason: Arc<str>, was_connected: bool) {
 }
 
 /// Logs a successful connection. `is_back` means that a problem was logged earlier, so this is a recovery.
-fn log_connected(server: &Server, address: Address, is_back: bool) {
+/// `is_replaced` means that the previous connection led to another server process.
+fn log_connected(server: &Server, address: Address, is_back: bool, is_replaced: bool) {
     let node = Arc::clone(&server.config.name);
     let votes = server.guard.votes();
     report(move || match votes {
-        Err(NodeError::Abstains(remaining)) if is_back => tracing::warn!(
+        Err(NodeError::Abstains(remaining)) if is_back || is_replaced => tracing::warn!(
             %node,
             server = %address,
             "lock node is back, but restarted or was promoted: its vote counts again in {remaining:.0?}"
+        ),
+        _ if is_replaced => tracing::warn!(
+            %node,
+            server = %address,
+            "lock node is back, but its server restarted or was replaced, so it may have lost locks, last runs and results"
         ),
         _ if is_back => tracing::info!(%node, server = %address, "lock node is back"),
         _ => tracing::debug!(%node, server = %address, "connected"),

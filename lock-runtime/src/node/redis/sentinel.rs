@@ -56,6 +56,7 @@ impl<'a> Group<'a> {
             config,
             lookup: NameLookup::default(),
             connection: None,
+            has_responded: false,
         };
         Self {
             sentinels: group.hosts.iter().map(sentinel).collect(),
@@ -142,13 +143,20 @@ struct Sentinel<'a> {
     config: &'a ServerConfig,
     lookup: NameLookup,
     connection: Option<(Connection, Arc<Evidence>, RunningDriver)>,
+    has_responded: bool,
 }
 
 impl<'a> Sentinel<'a> {
     async fn ask(&mut self) -> (&'a Address, Result<Configuration, ConnectError>) {
         let answer = timeout(TIMEOUT, self.answer()).await;
-        let late = || Err(DownCause::Silent.because(format!("no answer in {TIMEOUT:.0?}")));
-        let answer = answer.unwrap_or_else(|_| late());
+        self.has_responded |= matches!(answer, Ok(Ok(_)));
+        let answer = answer.unwrap_or_else(|_| {
+            let hint = match self.connection {
+                Some(_) => self.config.tls_hint(self.host, self.has_responded),
+                None => "",
+            };
+            Err(DownCause::Silent.because(format!("no answer in {TIMEOUT:.0?}{hint}")))
+        });
         if answer.is_err() {
             self.connection = None;
         }

@@ -41,7 +41,8 @@ pub(super) fn fix(cause: DownCause) -> &'static str {
         }
         DownCause::UnknownHost => "correct the host in its URL, or the DNS (/etc/hosts)",
         DownCause::Silent => {
-            "check firewalls, network policies, routes and DNS on the way to it; if these are right, the server hangs"
+            "check firewalls, network policies, routes and DNS on the way to it; if these are right, the server hangs, or its port needs TLS \
+             and its URL lacks rediss://"
         }
         DownCause::Login => {
             "create the user on the server, or correct user and password in its URL: redis://user:password@host, or redis://:password@host for requirepass. With a password file or a provider, correct them there"
