@@ -71,24 +71,54 @@ async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
     assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
 }
 
+fn replica(fleet: &Fleet, postgres: &Postgres, hangs_at: &str) -> Peer {
+    let mut command = example("tenants_service");
+    command.env("LOCK_NODES", fleet.lock_nodes());
+    command.env("DATABASE_URL", postgres.url());
+    command.env("NOW", DUE.to_string());
+    command.env("HANGS_AT", hangs_at);
+    Peer::start(command)
+}
+
+/// Returns the output of a replica, up to the first line with this text.
+async fn read_until(replica: &mut Peer, text: &str) -> String {
+    let mut log = String::new();
+    while !log.contains(text) {
+        log += &(replica.line().await + "\n");
+    }
+    log
+}
+
+#[tokio::test]
+async fn a_rolling_restart_bills_each_tenant_once_and_logs_no_error() {
+    let (fleet, postgres) = (Fleet::start(1), five_tenants());
+    let mut running = replica(&fleet, &postgres, "2");
+    let mut log = String::new();
+    for next_hangs_at in ["4", "none"] {
+        log += &read_until(&mut running, "hanging").await;
+        let mut next = replica(&fleet, &postgres, next_hangs_at);
+        log += &read_until(&mut next, "job scheduled").await;
+        running.terminate();
+        let (status, lines) = running.finish().await;
+        assert!(status.success(), "{lines:?}");
+        log += &lines.join("\n");
+        running = next;
+    }
+    log += &read_until(&mut running, "inner_ran=1 inner_skipped=4").await;
+    assert_billed_once(&fleet, &postgres).await;
+    assert_eq!(log.matches("stopped before tenant").count(), 2, "{log}");
+    assert!(!log.contains("ERROR"), "{log}");
+}
+
 #[tokio::test]
 async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
     let (fleet, postgres) = (Fleet::start(1), five_tenants());
-    let replica = |hangs_at| {
-        let mut command = example("tenants_service");
-        command.env("LOCK_NODES", fleet.lock_nodes());
-        command.env("DATABASE_URL", postgres.url());
-        command
-            .env("NOW", DUE.to_string())
-            .env("HANGS_AT", hangs_at);
-        Peer::start(command)
-    };
-    let mut first = replica("3");
-    first.expect("hanging").await;
+    let mut first = replica(&fleet, &postgres, "3");
+    read_until(&mut first, "hanging").await;
     first.kill();
     // Either lock can expire first. If it is the outer one, the next replica finds the tenant busy.
     let _: i64 = fleet.servers()[0].command(&["PEXPIRE", "cron:billing", "1"]);
-    let _second = replica("none");
+    let _second = replica(&fleet, &postgres, "none");
     assert_billed_once(&fleet, &postgres).await;
 }
 

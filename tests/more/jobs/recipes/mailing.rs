@@ -1,27 +1,42 @@
-use std::time::{SystemTime, UNIX_EPOCH};
-use lock_runtime::distributed_lock;
+use std::time::UNIX_EPOCH;
+use lock_runtime::{Lease, distributed_lock};
 use sqlx::PgPool;
+
+/// `send_mail` returns this only if its request cannot have reached the provider, as after a refused connection.
+#[derive(Debug, thiserror::Error)]
+#[error("the mail provider was not reached")]
+struct NotReached;
 
 #[distributed_lock(key = "cron:mailing", ttl = "10s", max_hold = "45m", cron = "0 9 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn mailing(db: PgPool) -> anyhow::Result<()> {
-    mail_all(&db, lease.due().expect("a cron job has a due time")).await
+    mail_all(&db, &lease).await
 }
 
-async fn mail_all(db: &PgPool, due: SystemTime) -> anyhow::Result<()> {
+async fn mail_all(db: &PgPool, lease: &Lease) -> anyhow::Result<()> {
+    let due = lease.due().expect("a cron job has a due time");
     // The time zone must be that of the job.
     let day = sqlx::query_scalar("SELECT to_char(to_timestamp($1) AT TIME ZONE 'Europe/Berlin', 'YYYY-MM-DD')");
     let day: String = day.bind(due.duration_since(UNIX_EPOCH)?.as_secs_f64()).fetch_one(db).await?;
+    let recipients: Vec<i64> = sqlx::query_scalar("SELECT id::bigint FROM recipients ORDER BY id").fetch_all(db).await?;
 
     let mut failures_in_a_row = 0;
-    for recipient in sqlx::query_scalar("SELECT id::bigint FROM recipients ORDER BY id").fetch_all(db).await? {
+    for &recipient in &recipients {
+        // During a deploy, stop between two mails, and let another replica continue.
+        anyhow::ensure!(!lease.is_shutting_down(), "stopped before recipient {recipient}");
         // The claim must commit before the mail is sent, so do not wrap this in a transaction.
-        let claim = sqlx::query("INSERT INTO mail_claims (day, recipient) VALUES ($1::date, $2) ON CONFLICT (day, recipient) DO NOTHING");
-        if claim.bind(&day).bind(recipient).execute(db).await?.rows_affected() == 0 {
+        let claim = sqlx::query_scalar::<_, String>("INSERT INTO mail_claims (day, recipient) VALUES ($1::date, $2)
+            ON CONFLICT (day, recipient) DO NOTHING RETURNING claimed_at::text");
+        let Some(claimed_at) = claim.bind(&day).bind(recipient).fetch_optional(db).await? else {
             continue;
-        }
+        };
         if let Err(error) = send_mail(recipient).await {
-            // Keep the claim, because the provider may have accepted the mail despite the error.
             tracing::error!(recipient, "sending failed: {error:#}");
+            // After any other error, keep the claim, because the provider may have accepted the mail.
+            if error.is::<NotReached>() {
+                let withdraw = sqlx::query("DELETE FROM mail_claims
+                    WHERE day = $1::date AND recipient = $2 AND claimed_at = $3::timestamptz AND sent_at IS NULL");
+                withdraw.bind(&day).bind(recipient).bind(claimed_at).execute(db).await?;
+            }
             failures_in_a_row += 1;
             anyhow::ensure!(failures_in_a_row < 3, "three mails in a row failed; check the mail provider");
             continue;
@@ -31,8 +46,11 @@ async fn mail_all(db: &PgPool, due: SystemTime) -> anyhow::Result<()> {
         confirm.bind(&day).bind(recipient).execute(db).await?;
     }
 
-    let unconfirmed = sqlx::query_scalar("SELECT count(*) FROM mail_claims WHERE day = $1::date AND sent_at IS NULL");
-    let unconfirmed: i64 = unconfirmed.bind(&day).fetch_one(db).await?;
+    let counts = sqlx::query_as("SELECT
+        (SELECT count(*) FROM mail_claims WHERE day = $1::date AND sent_at IS NULL),
+        (SELECT count(*) FROM (SELECT unnest($2::bigint[]) EXCEPT SELECT recipient FROM mail_claims WHERE day = $1::date) AS unclaimed)");
+    let (unconfirmed, unclaimed): (i64, i64) = counts.bind(&day).bind(&recipients).fetch_one(db).await?;
     anyhow::ensure!(unconfirmed == 0, "unconfirmed claims for {day}: {unconfirmed}; look them up at the mail provider");
+    anyhow::ensure!(unclaimed == 0, "mails left to send for {day}: {unclaimed}");
     Ok(())
 }

@@ -7,6 +7,8 @@ async fn bill_all(db: PgPool) -> anyhow::Result<()> {
     let night = lease.due().expect("a cron job has a due time");
     let mut failed = 0;
     for tenant in sqlx::query_scalar("SELECT id FROM tenants ORDER BY id").fetch_all(&db).await? {
+        // During a deploy, let another replica bill the remaining tenants.
+        anyhow::ensure!(!lease.is_shutting_down(), "stopped before tenant {tenant}");
         if let Err(error) = bill(&db, tenant, night).await {
             // An outage would fail every remaining tenant, so let another replica take over.
             if error.downcast_ref().is_some_and(LockError::is_outage) {

@@ -3,7 +3,7 @@
 mod replica;
 mod service;
 
-use lock_tests::Disk;
+use lock_tests::{DEADLINE, Disk};
 use service::Service;
 
 const RECIPIENTS: i64 = 40;
@@ -26,7 +26,66 @@ async fn moving_the_schedule_to_a_later_time_sends_nothing_twice() {
 }
 
 #[tokio::test]
-async fn a_rollout_finishes_the_mailing() {
+async fn a_rolling_restart_leaves_no_claim_and_no_error() {
+    let mut service = Service::start().await;
+    service.grace = 4 * DEADLINE;
+    let mut running = service.replica("mailing", DUE);
+    for recipient in [5, 17, 23] {
+        service.accept_until(&mut running, recipient).await;
+        let mut next = service.replica("mailing", DUE);
+        service.until_standing_by(&mut next).await;
+        service.stop_during(running, recipient).await;
+        running = next;
+    }
+    service.finish(running, SUCCESS).await;
+    service.assert_delivered_once_except(&[]);
+    assert!(service.unconfirmed().is_empty());
+    let log = &service.log;
+    assert_eq!(log.matches("stopped before recipient").count(), 3, "{log}");
+    assert!(!log.contains("ERROR"), "{log}");
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_connections_strands_no_recipient() {
+    let mut service = Service::start().await;
+    for _ in 0..3 {
+        let mut replica = service.replica("mailing", DUE);
+        for recipient in 11..=13 {
+            service.accept_until(&mut replica, recipient).await;
+            replica.write_line("refused");
+        }
+        service.finish(replica, "three mails in a row").await;
+        assert!(service.unconfirmed().is_empty());
+    }
+    service.run(DUE, SUCCESS).await;
+    service.assert_delivered_once_except(&[]);
+}
+
+#[tokio::test]
+async fn one_refused_connection_fails_the_job_until_that_mail_is_sent() {
+    let mut service = Service::start().await;
+    let mut replica = service.replica("mailing", DUE);
+    service.accept_until(&mut replica, 11).await;
+    replica.write_line("refused");
+    service.finish(replica, "to send for 2025-01-15: 1").await;
+    service.run(DUE, SUCCESS).await;
+    service.assert_delivered_once_except(&[]);
+}
+
+#[tokio::test]
+async fn a_run_does_not_withdraw_the_claim_of_another_run() {
+    let mut service = Service::start().await;
+    let mut replica = service.replica("mailing", DUE);
+    service.accept_until(&mut replica, 11).await;
+    let claim_again = "UPDATE mail_claims SET claimed_at = now() WHERE recipient = 11";
+    service.postgres.query(claim_again);
+    replica.write_line("refused");
+    service.finish(replica, ONE_UNCONFIRMED).await;
+    assert_eq!(service.unconfirmed(), [11]);
+}
+
+#[tokio::test]
+async fn a_mail_that_outlasts_the_grace_period_leaves_one_claim() {
     let mut service = Service::start().await;
     let mut old = service.replica("mailing", DUE);
     service.accept_until(&mut old, 17).await;

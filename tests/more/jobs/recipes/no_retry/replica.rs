@@ -3,7 +3,7 @@
 //! The test acts as its mail provider: the replica prints `send RECIPIENT`, and reads the response from standard input.
 
 use std::env::var;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
 
 include!("../mailing.rs");
@@ -12,6 +12,10 @@ async fn send_mail(recipient: i64) -> anyhow::Result<()> {
     println!("send {recipient}");
     let response = tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
     let response = response.await?.expect("the test is still running")?;
+    if response == "refused" {
+        let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+        return Err(anyhow::Error::new(refused).context(NotReached));
+    }
     anyhow::ensure!(response == "accepted", response);
     Ok(())
 }
@@ -19,7 +23,7 @@ async fn send_mail(recipient: i64) -> anyhow::Result<()> {
 /// 00:30 in Berlin is still the previous day in UTC.
 #[distributed_lock(key = "cron:mailing", ttl = "10s", cron = "30 0 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn early_mailing(db: PgPool) -> anyhow::Result<()> {
-    mail_all(&db, lease.due().unwrap()).await
+    mail_all(&db, &lease).await
 }
 
 /// The recipe of 0.1.5, which claims the whole run.
@@ -55,6 +59,8 @@ pub(super) async fn run(job: &str) -> anyhow::Result<()> {
         _ => anyhow::bail!("unknown job: {job}"),
     });
     terminate.recv().await;
-    locks.shutdown(Duration::from_millis(100)).await;
+    let grace = Duration::from_millis(var("GRACE_MS")?.parse()?);
+    // `join!` polls the shutdown first, so it has begun when the line is printed.
+    tokio::join!(biased; locks.shutdown(grace), async { println!("shutting down") });
     Ok(())
 }

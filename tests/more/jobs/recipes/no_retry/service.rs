@@ -4,6 +4,7 @@ use super::{RECIPIENTS, replica};
 use lock_tests::processes::Peer;
 use lock_tests::{Fleet, Postgres};
 use std::process::Command;
+use std::time::Duration;
 
 const PAGES: [&str; 2] = [
     include_str!("../../../../../docs/cron.md"),
@@ -14,7 +15,7 @@ const PAGES: [&str; 2] = [
 const JOB: &str = "LOCK_TEST_MAILING_JOB";
 
 /// Any one test that begins with [`Service::start`].
-const ENTRY_POINT: &str = "no_retry::a_rollout_finishes_the_mailing";
+const ENTRY_POINT: &str = "no_retry::a_rolling_restart_leaves_no_claim_and_no_error";
 
 pub(super) struct Service {
     pub(super) fleet: Fleet,
@@ -23,6 +24,8 @@ pub(super) struct Service {
     pub(super) delivered: Vec<i64>,
     /// The output of all replicas, as far as it has been read.
     pub(super) log: String,
+    /// The grace period of the replicas that start from now on.
+    pub(super) grace: Duration,
 }
 
 impl Service {
@@ -37,6 +40,7 @@ impl Service {
             postgres: Postgres::start(),
             delivered: Vec::new(),
             log: String::new(),
+            grace: Duration::from_millis(100),
         };
         service.postgres.query(&format!(
             "CREATE TABLE recipients AS SELECT generate_series(1, {RECIPIENTS})::bigint AS id"
@@ -51,6 +55,7 @@ impl Service {
             .args(["--nocapture", "--quiet", ENTRY_POINT])
             .env(JOB, job)
             .env("NOW", now.to_string())
+            .env("GRACE_MS", self.grace.as_millis().to_string())
             .env("LOCK_NODES", self.fleet.lock_nodes())
             .env("DATABASE_URL", self.postgres.url());
         Peer::start(command)
@@ -82,6 +87,26 @@ impl Service {
         assert!(line.contains(outcome), "{line}\n{:?}", self.delivered);
         replica.terminate();
         assert!(replica.finish().await.0.success());
+    }
+
+    /// Sends `SIGTERM` during the mail to `recipient`, accepts that mail, and waits for the replica to exit.
+    pub(super) async fn stop_during(&mut self, mut replica: Peer, recipient: i64) {
+        replica.terminate();
+        while replica.line().await != "shutting down" {}
+        self.delivered.push(recipient);
+        replica.write_line("accepted");
+        let (status, lines) = replica.finish().await;
+        assert!(status.success(), "{lines:?}");
+        self.log += &(lines.join("\n") + "\n");
+    }
+
+    /// Waits until a replica that has found the job busy stands by.
+    pub(super) async fn until_standing_by(&mut self, replica: &mut Peer) {
+        let mut line = String::new();
+        while !line.contains("job scheduled") {
+            line = replica.line().await;
+            self.log.extend([&line, "\n"]);
+        }
     }
 
     /// Runs the recipe once, on a new replica.
