@@ -26,6 +26,12 @@ use crate::node::{
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
 
+/// The response of a release script that has also deleted a list of waiters. Without such a list, it returns 1.
+const RELEASED_WITH_WAITERS: i64 = 2;
+
+/// What `release_result.lua` adds to its response if it has stored a result without its value.
+const WITHOUT_VALUE: i64 = 2;
+
 const NO_EARLIER_ANSWER: &str = "no answer to an earlier request";
 
 /// A connection that has completed its handshake, and what is known about its server. Each reconnect creates a new one.
@@ -203,12 +209,16 @@ impl Server {
                 Ok(Answer::found(&owner, token))
             }
             (Action::Release { .. } | Action::Mark { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
-            (Action::Release { record, .. }, Value::Int(released @ 1..=4))
-                if released <= 2 || record.is_some() =>
+            (Action::Release { record, .. }, Value::Int(code @ 1..=4))
+                if code <= RELEASED_WITH_WAITERS || record.is_some() =>
             {
-                if released > 2
-                    && let Some(left_out) = CALL_LINES.may_log("", "node full")
-                {
+                let lacks_value = code > RELEASED_WITH_WAITERS;
+                let released = if lacks_value {
+                    code - WITHOUT_VALUE
+                } else {
+                    code
+                };
+                if lacks_value && let Some(left_out) = CALL_LINES.may_log("", "node full") {
                     let node = Arc::clone(&self.config.name);
                     report(
                         move || tracing::error!(%node, left_out, "lock node is full, so it stored a result without its value"),
@@ -219,7 +229,7 @@ impl Server {
                     self.guard.votes()?;
                 }
                 Ok(Answer::Released {
-                    others_wait: released % 2 == 0,
+                    others_wait: released == RELEASED_WITH_WAITERS,
                 })
             }
             (Action::Mark { .. }, Value::Int(1)) => self.guard.votes().map(|()| Answer::granted(0)),

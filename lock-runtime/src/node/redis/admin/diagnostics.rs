@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use redis::{FromRedisValue, Value};
 
 use super::facts::{Facts, Missing, Security};
-use crate::node::redis::commands::NOTHING;
+use crate::node::redis::commands::{ACQUIRE_JOB, ACQUIRE_RESULT, NOTHING};
 use crate::node::redis::config::{Endpoint, ServerConfig};
 use crate::node::redis::connection::{Address, NOT_REDIS};
 use crate::node::redis::info::read_info;
@@ -76,9 +76,9 @@ pub(in crate::node::redis) async fn diagnose(
     })
 }
 
-/// The hashes of `acquire_job.lua` and `acquire_result.lua` in every release, because different versions of the library
-/// may share a server.
-const JOB_SCRIPTS: [&str; 4] = [
+/// The hashes of `acquire_job.lua` and `acquire_result.lua` in earlier releases, because different versions of the
+/// library may share a server.
+const EARLIER_JOB_SCRIPTS: [&str; 4] = [
     "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
     "7d8f86b7a4afa98e10a505053eda47d44d57f739",
     "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
@@ -91,7 +91,8 @@ const JOB_SCRIPTS: [&str; 4] = [
 /// because some managed services reject a script call without one.
 async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
     let mut pipeline = redis::pipe();
-    for script in JOB_SCRIPTS {
+    let current = [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()];
+    for script in EARLIER_JOB_SCRIPTS.into_iter().chain(current) {
         pipeline.cmd("EVALSHA").arg(script).arg(1).arg(lock);
     }
     let answers = server.send_each(&pipeline).await?;

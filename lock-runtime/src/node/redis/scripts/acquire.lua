@@ -1,5 +1,5 @@
 -- Takes the lock if it is free. Returns nil, or the owner of a busy lock. Only for Redis before 7.0, which has no SET with both
--- NX and GET. Like that SET, it fails on a server that refuses writes, even if the lock is busy.
+-- NX and GET. Like that SET, it fails on a server that rejects writes, even if the lock is busy.
 -- KEYS[1] lock, ARGV[1] owner token, ARGV[2] TTL in milliseconds
 if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
   return false

@@ -1,2 +1,2 @@
--- A lock with a fencing token. shared/take.lua describes the arguments and the answer.
+-- A lock with a fencing token. shared/take.lua describes the arguments and the response.
 return take(false)

@@ -1,66 +1,75 @@
--- Takes the lock if it is free, unless the record of an earlier run says that the job is done. Stores the proposed fencing token if
--- it is larger than the stored one.
+-- Takes the lock as shared/take.lua does, unless the last-run record shows that the job is done.
 -- Returns one of
---   {'granted', the fencing token that was stored before (0 if there was none), the record or '', its remaining milliseconds}
---   {'done', the record, its remaining milliseconds}
+--   {'granted', the fencing token that was stored before (0 if there was none), the record or '', its TTL in milliseconds}
+--   {'done', the record, its TTL in milliseconds}
 --   {'held', the owner of the lock}
 --   {'ahead', by how many milliseconds the tick is later than the clock of this server}
 --   {'unreadable'}
--- KEYS[1] lock, KEYS[2] fencing token, KEYS[3] record, ARGV[1] owner token, ARGV[2] TTL in milliseconds,
--- ARGV[3] proposed fencing token, ARGV[4] milliseconds for which the fencing token is stored, ARGV[5] tick with 20 digits,
--- ARGV[6] for how many milliseconds after the beginning of its period the record counts, or 'always', or 'never',
--- ARGV[7] milliseconds for which the caller needs the record if the job is done,
--- ARGV[8] by how many milliseconds the tick may be in the future, if it is a time
-if ARGV[8] then
+-- KEYS[1], KEYS[2] and ARGV[1] to ARGV[4] are those of shared/take.lua.
+local record_key = KEYS[3]
+-- The tick to run, with 20 digits.
+local tick = ARGV[5]
+-- For how many milliseconds after the start of its period a record counts, or 'always', or 'never' if an operator clears it.
+local validity = ARGV[6]
+-- For how many milliseconds the caller needs the record if the job is done.
+local retention = ARGV[7]
+-- By how many milliseconds the tick may be in the future. It is only given for a timestamp.
+local max_ahead = ARGV[8]
+
+if max_ahead then
   -- The user may lack the permission.
   local now = redis.pcall('TIME')
-  local ahead = now[1] and tonumber(ARGV[5]) - now[1] * 1000 or 0
-  if ahead > tonumber(ARGV[8]) then
+  local ahead = now[1] and tonumber(tick) - now[1] * 1000 or 0
+  if ahead > tonumber(max_ahead) then
     return {'ahead', ahead}
   end
 end
-local record = text_of(KEYS[3])
+local is_clearing = validity == 'never'
+local record = text_of(record_key)
 local left = 0
-local after_begin = record and read_record(record)
+local after_begin, order
+if record then
+  after_begin, order = read_record(record)
+end
 if record and not after_begin then
-  if ARGV[6] ~= 'never' then
+  if not is_clearing then
     return {'unreadable'}
   end
   record = false
 end
 if record then
-  left = redis.call('PTTL', KEYS[3])
-  local counts = ARGV[6] == 'always'
-  local limit = tonumber(ARGV[6])
+  left = redis.call('PTTL', record_key)
+  local counts = validity == 'always'
+  local limit = tonumber(validity)
   if limit then
     -- A period can begin a little later than its run. If it begins much later, the clock of this server was set back.
     local since_begin = after_begin - left
     counts = since_begin < limit and since_begin > -limit / 4
   end
-  local was_cleared = string.sub(record, 1, 20) == string.sub(record, 41, 60)
-  if counts and not was_cleared and string.sub(record, 21, 40) >= ARGV[5] then
-    -- Clients take the age of a record from its remaining time. So the two times in it grow with its expiry.
-    local life = tonumber(ARGV[7])
-    local added = life - left
-    local order, after_success, rest = string.match(record, '^([^ ]*) %d+ (%d+)( .*)$')
-    if left > 0 and added > life / 16 and after_begin + after_success < 2 ^ 52 then
-      local longer = order .. string.format(' %.0f %.0f', after_begin + added, after_success + added) .. rest
-      -- After this first write, a server with full memory accepts the second one. If it refuses both, the job is still done.
-      redis.pcall('PEXPIRE', KEYS[3], left)
-      if redis.pcall('SET', KEYS[3], longer, 'PX', ARGV[7]).ok then
-        record, left = longer, life
+  local was_cleared = order.cleared == order.token
+  if counts and not was_cleared and order.tick >= tick then
+    -- Clients derive the age of a record from its TTL, so the two durations in it grow by as much as the TTL.
+    local needed = tonumber(retention)
+    local added = needed - left
+    local head, after_success, rest = string.match(record, '^([^ ]*) %d+ (%d+)( .*)$')
+    if left > 0 and added > needed / 16 and after_begin + after_success < 2 ^ 52 then
+      local longer = head .. string.format(' %.0f %.0f', after_begin + added, after_success + added) .. rest
+      -- After this first write, a server with full memory accepts the second one. If it rejects both, the job is still done.
+      redis.pcall('PEXPIRE', record_key, left)
+      if redis.pcall('SET', record_key, longer, 'PX', retention).ok then
+        record, left = longer, needed
       end
     end
     return {'done', record, left}
   end
 end
 -- An operator can clear a record even if the memory is full.
-local stored = take(ARGV[6] == 'never')
+local stored = take(is_clearing)
 if type(stored) ~= 'number' then
   return type(stored) == 'string' and {'held', stored} or stored
 end
 if record then
   -- The record may live longer than the fencing token of its run.
-  stored = math.max(stored, tonumber(string.sub(record, 41, 60)))
+  stored = math.max(stored, tonumber(order.token))
 end
 return {'granted', stored, record or '', left}

@@ -1,19 +1,19 @@
--- Stores the record of a successful run, unless there is a later one. Then releases the lock, if the caller owns it, or owned it
--- until an operator took it.
--- Returns 0 if the record is not there, or another owner has the lock. Otherwise 1, and 2 if other processes wait for the lock.
--- KEYS[1] lock, KEYS[2] record, ARGV[1] owner token, ARGV[2] record, ARGV[3] milliseconds for which the record is stored,
--- KEYS[3] or ARGV[4] the key that marks the lock while other processes wait for it, or nothing
---
--- A record begins with three numbers of 20 digits: the last clearing that it knows, the tick, and its fencing token.
-local stored = text_of(KEYS[2])
-local is_stored = stored == ARGV[2]
-if not stored
-  or not read_record(stored)
-  or string.sub(ARGV[2], 1, 20) >= string.sub(stored, 41, 60)
-  or string.sub(ARGV[2], 41, 60) > string.sub(stored, 1, 20) and string.sub(ARGV[2], 21, 60) > string.sub(stored, 21, 60)
-then
-  force_set(KEYS[2], ARGV[2], ARGV[3])
+-- Stores a last-run record, unless there is a later one, and releases the lock.
+-- Returns 0 if the record is not stored, and otherwise the response of shared/free.lua.
+local record_key, record, record_ttl = KEYS[2], ARGV[2], ARGV[3]
+local waiters_key = KEYS[3] or ARGV[4]
+
+-- The same rule as Order::replaces.
+local function replaces(new, old)
+  local is_later = new.tick .. new.token > old.tick .. old.token
+  return new.cleared >= old.token or new.token > old.cleared and is_later
+end
+
+local stored = text_of(record_key)
+local is_stored = stored == record
+if not stored or not read_record(stored) or replaces(order_of(record), order_of(stored)) then
+  force_set(record_key, record, record_ttl)
   is_stored = true
 end
-local released = free(redis.call('GET', KEYS[1]), KEYS[3] or ARGV[4])
+local released = free(redis.call('GET', KEYS[1]), waiters_key)
 return is_stored and released or 0

@@ -1,11 +1,15 @@
--- Returns the milliseconds from the beginning of the period until the end of the record, or nil if the text is no record.
--- It accepts the same texts as Record::parse.
+-- A last-run record begins with three numbers. They have 20 digits each, so they compare as strings.
+local function order_of(record)
+  return {cleared = string.sub(record, 1, 20), tick = string.sub(record, 21, 40), token = string.sub(record, 41, 60)}
+end
+-- Returns `after_begin` and the `Order` of a last-run record, or nil. It accepts the same texts as Record::parse.
 local function read_record(text)
-  local order, after_begin, after_success, every = string.match(text, '^(%d+)%f[%D][^ ]* (%d+) (%d+) (%d+) ')
-  if order and #order >= 60 and math.max(#after_begin, #after_success, #every) <= 18
-    and string.sub(order, 1, 20) < '00009007000000000000' and string.sub(order, 41, 60) < '00009007000000000000'
-    and string.sub(order, 21, 40) <= '18446744073709551615'
-  then
-    return tonumber(after_begin)
+  local TOKEN_LIMIT, MAX_TICK = '00009007000000000000', '18446744073709551615'
+  local head, after_begin, after_success, every = string.match(text, '^(%d+)%f[%D][^ ]* (%d+) (%d+) (%d+) ')
+  if head and #head >= 60 and math.max(#after_begin, #after_success, #every) <= 18 then
+    local order = order_of(head)
+    if order.cleared < TOKEN_LIMIT and order.token < TOKEN_LIMIT and order.tick <= MAX_TICK then
+      return tonumber(after_begin), order
+    end
   end
 end

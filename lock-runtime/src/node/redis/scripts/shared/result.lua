@@ -1,7 +1,10 @@
--- Returns the token, the kind and the request of a result, or nil. It accepts the same texts as KeptResult::read.
+-- The kind of a result that an operator has cleared.
+local CLEARED = 'c'
+-- Returns the fencing token, the kind and the request of a stored result, or nil. It accepts the same texts as KeptResult::read.
 local function read_result(text)
+  local TOKEN_LIMIT = '00009007000000000000'
   local token, kind, request = string.match(text or '', '^1 (%d+) ([vnc]) ([^ ]*) ')
-  if token and #token == 20 and token < '00009007000000000000' then
+  if token and #token == 20 and token < TOKEN_LIMIT then
     return tonumber(token), kind, request
   end
 end

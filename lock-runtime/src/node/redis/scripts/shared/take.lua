@@ -1,24 +1,25 @@
 -- Takes the lock if it is free, and stores the proposed fencing token if it is larger than the stored one.
 -- Returns the fencing token that was stored before (0 if there was none), the owner of a busy lock, or an error.
--- KEYS[1] lock, KEYS[2] fencing token, ARGV[1] owner token, ARGV[2] TTL in milliseconds, ARGV[3] proposed fencing token,
--- ARGV[4] milliseconds for which the fencing token is stored
 local function take(even_if_full)
-  if even_if_full and not redis.call('GET', KEYS[1]) then
-    force_set(KEYS[1], ARGV[1], ARGV[2])
-  elseif even_if_full or not redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
-    local owner = redis.call('GET', KEYS[1])
-    if owner ~= ARGV[1] then
+  local lock_key, fence_key = KEYS[1], KEYS[2]
+  -- The caller's owner token, and two TTLs in milliseconds.
+  local caller, ttl, proposed_fence, fence_ttl = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+  if even_if_full and not redis.call('GET', lock_key) then
+    force_set(lock_key, caller, ttl)
+  elseif even_if_full or not redis.call('SET', lock_key, caller, 'NX', 'PX', ttl) then
+    local owner = redis.call('GET', lock_key)
+    if owner ~= caller then
       return owner or ''
     end
-    -- The caller already has the lock. It is written again, because replicas can only confirm a write.
-    redis.call('PEXPIRE', KEYS[1], ARGV[2])
+    -- The caller already has the lock. It is written again, because Redis replicas can only confirm a write.
+    redis.call('PEXPIRE', lock_key, ttl)
   end
-  local stored = tonumber(string.match(text_of(KEYS[2]) or '0', '^%d+$') or '')
+  local stored = tonumber(string.match(text_of(fence_key) or '0', '^%d+$') or '')
   if not stored then
     return redis.error_reply('ERR another program has written to the key of the fencing token: delete that key')
   end
-  if tonumber(ARGV[3]) > stored then
-    redis.call('SET', KEYS[2], ARGV[3], 'PX', ARGV[4])
+  if tonumber(proposed_fence) > stored then
+    redis.call('SET', fence_key, proposed_fence, 'PX', fence_ttl)
   end
   return math.min(stored, 2 ^ 53)
 end
