@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use redis::{FromRedisValue, Value};
 
 use super::facts::{Facts, Missing, Security};
-use crate::node::redis::commands::{ACQUIRE_JOB, ACQUIRE_RESULT, NOTHING};
+use crate::node::redis::commands::NOTHING;
 use crate::node::redis::config::{Endpoint, ServerConfig};
 use crate::node::redis::connection::{Address, NOT_REDIS};
 use crate::node::redis::info::read_info;
@@ -76,13 +76,15 @@ pub(in crate::node::redis) async fn diagnose(
     })
 }
 
-/// The hashes of `acquire_job.lua` and `acquire_result.lua` in earlier releases, because different versions of the
-/// library may share a server.
-const EARLIER_JOB_SCRIPTS: [&str; 4] = [
+/// The hashes of `acquire_job.lua` and `acquire_result.lua` in every release, because different versions of the library
+/// may share a server.
+const JOB_SCRIPTS: [&str; 6] = [
     "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
     "7d8f86b7a4afa98e10a505053eda47d44d57f739",
     "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
     "49373366c216b922132219c9207916baf59a816b",
+    "1c32675e63bc68fc8fd9fdd15ca5d9418bb3fdeb",
+    "e31c109ee140b1d58713b257e998c5eca0dba6d2",
 ];
 
 /// Returns whether jobs or `remember` have used this server, judging by whether one of their scripts is cached.
@@ -91,8 +93,7 @@ const EARLIER_JOB_SCRIPTS: [&str; 4] = [
 /// because some managed services reject a script call without one.
 async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
     let mut pipeline = redis::pipe();
-    let current = [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()];
-    for script in EARLIER_JOB_SCRIPTS.into_iter().chain(current) {
+    for script in JOB_SCRIPTS {
         pipeline.cmd("EVALSHA").arg(script).arg(1).arg(lock);
     }
     let answers = server.send_each(&pipeline).await?;
