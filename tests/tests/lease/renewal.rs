@@ -431,3 +431,23 @@ mod heavy {
         fleet.assert_no_keys("*").await;
     }
 }
+
+/// The key whose renewal fails still expires at its old deadline, so the lease must too.
+#[tokio::test]
+async fn a_lease_on_several_keys_is_not_extended_unless_every_key_is_renewed() {
+    let fleet = Fleet::start(1);
+    let locks = fleet.patient_manager().await;
+    let lease = locks.lock_all(["a", "b"]).ttl(MINUTE).acquire().await;
+    let lease = lease.expect("free");
+    // The server returns an error for a list, which does not show who holds the lock.
+    let to_list = "redis.call('DEL', 'b') redis.call('LPUSH', 'b', 'x')";
+    fleet.servers()[0].command::<()>(&["EVAL", to_list, "0"]);
+    eventually(DEADLINE, "a renewal would add time", || {
+        lease.remaining() + Duration::from_secs(3) < MINUTE
+    })
+    .await;
+    let before = lease.remaining();
+    let error = lease.extend().await.expect_err("one key is not renewed");
+    assert!(error.is_outage(), "{error}");
+    assert!(lease.remaining() <= before, "{:?}", lease.remaining());
+}
