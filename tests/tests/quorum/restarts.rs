@@ -56,14 +56,15 @@ async fn manager(fleet: &Fleet) -> LockManager {
     locks
 }
 
-/// Acquires the lock `k` on A, B and C, kills C, and leaves D and E free. Returns the lease and the time of the kill.
+/// Acquires the lock `k` on A, B and C, kills C, and leaves D and E free. Returns the lease, and the time just before its
+/// request. The lock expires on A and B one TTL after that at the earliest, and a majority then no longer needs C.
 async fn acquire_and_kill_c(fleet: &Fleet, request: LockRequest) -> (Lease, Instant) {
     let d_and_e = &fleet.servers()[3..];
     occupy(d_and_e, "k");
     d_and_e.iter().for_each(RedisServer::reset_command_stats);
     end_of_second().await;
+    let requested = Instant::now();
     let lease = request.acquire().await.expect("free on A, B and C");
-    let killed = Instant::now();
     fleet.servers()[2].kill();
     for server in d_and_e {
         // A call returns as soon as a majority has answered. A request that is still on its way would take a free key.
@@ -74,7 +75,7 @@ async fn acquire_and_kill_c(fleet: &Fleet, request: LockRequest) -> (Lease, Inst
         assert_eq!(server.get("k").as_deref(), Some(OTHER_CLIENT));
         let _: u64 = server.command(&["DEL", "k"]);
     }
-    (lease, killed)
+    (lease, requested)
 }
 
 /// A manager that is connected to all nodes. [`ready`] only waits for a majority.
@@ -130,14 +131,14 @@ async fn a_restarted_node_respects_a_lease(persistence: Persistence) {
     let c = &fleet.servers()[2];
     let holder = connected_manager(&fleet).await;
     let request = holder.lock("k").ttl(MAX_TTL).extend(false);
-    let (lease, killed) = acquire_and_kill_c(&fleet, request).await;
+    let (lease, requested) = acquire_and_kill_c(&fleet, request).await;
     c.restart(persistence.disk()).await;
     reports_uptime(c).await;
 
     let rival = manager(&fleet).await;
     let name = fleet.proxies()[2].name();
     let (next, abstentions) =
-        acquire_after_abstentions(async || rival.clone(), &name, killed, MAX_TTL).await;
+        acquire_after_abstentions(async || rival.clone(), &name, requested, MAX_TTL).await;
     assert!(
         lease.is_lost(),
         "{persistence:?}: two holders, the first one for another {:?}",
