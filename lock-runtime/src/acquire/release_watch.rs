@@ -192,7 +192,26 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::node::MemoryNode;
     use crate::node::watch::Watches;
+    use crate::quorum::Fences;
+    use crate::runtime::Runtime;
+
+    /// No notification follows a release that happened between the failed attempt and the start of the watch.
+    #[tokio::test(start_paused = true)]
+    async fn a_release_before_the_watch_is_not_missed() {
+        let quorum = Quorum::new(
+            vec![Arc::new(MemoryNode::new())],
+            Duration::from_secs(1),
+            "",
+            Fences::default(),
+            Runtime::of_caller(),
+        );
+        let mut release = ReleaseWatch::default();
+        release.start(&quorum, &"k".into(), false, false).await;
+        assert_eq!(release.next_attempt(), Instant::now());
+        assert!(release.next_attempt() > Instant::now(), "only once");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_process_that_has_waited_longest_asks_first() {

@@ -152,23 +152,22 @@ fn a_background_process_does_not_outlive_the_lock() {
     assert!(!is_alive(pid.trim().parse().unwrap()));
 }
 
-/// The lease ends within the second for which background processes may outlive the command.
-#[tokio::test]
-async fn a_background_process_that_ends_with_the_lease_is_reported() {
+/// The lease ends within the second for which background processes may outlive the command. Either `lockctl` or its
+/// guard then kills them, and only `lockctl` prints a warning.
+#[test]
+fn a_background_process_does_not_outlive_a_lease_that_ends() {
     let site = Site::start(1);
-    let line =
-        "lockctl run --key k --ttl 1s --no-extend --wait 60s -- sh -c 'sleep 100 >&- 2>&- &'";
-    // On a busy machine, the lease can end before the command does, or the guard can act before `lockctl`.
-    eventually(4 * DEADLINE, "the command succeeds with a warning", || {
-        let output = site.shell(line).output().unwrap();
-        let has_warned = String::from_utf8_lossy(&output.stderr).contains("were killed");
-        if output.status.success() && has_warned {
-            Ok(())
-        } else {
-            Err(format!("{output:?}"))
-        }
-    })
-    .await;
+    let script = "sleep 100 >&- 2>&- & echo $!";
+    let line = format!("lockctl run --key k --ttl 1s --no-extend --wait 60s -- sh -c '{script}'");
+    let output = site.shell(&line).output().unwrap();
+    let pid = String::from_utf8_lossy(&output.stdout).trim().parse().ok();
+    // On a busy machine, the lease can end before the command does.
+    let was_stopped = output.status.code() == Some(74);
+    assert!(
+        was_stopped || output.status.success() && pid.is_some(),
+        "{output:?}"
+    );
+    assert!(!pid.is_some_and(is_alive), "{output:?}");
 }
 
 #[test]

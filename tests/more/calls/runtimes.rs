@@ -390,55 +390,36 @@ fn a_dropped_lock_is_released_while_the_callers_runtime_is_blocked() {
     });
 }
 
+/// A drop that waited for the nodes would end after the timeout of a request that was sent before it.
 #[test]
 fn a_drop_does_not_wait_for_silent_nodes() {
-    const TRIES: usize = 5;
-    const LIMIT: Duration = Duration::from_millis(50);
     let fleet = Fleet::start(3).behind_proxies();
-    let runtime = one_thread();
+    let runtime = two_threads();
     runtime.block_on(fleet.bootstrap());
-    let site = TestNodes::Servers(fleet);
-    let TestNodes::Servers(fleet) = &site else {
-        unreachable!()
-    };
-    // Only the shortest time counts, because a busy machine can interrupt a thread.
-    let mut shortest = std::collections::BTreeMap::new();
-    for _ in 0..TRIES {
-        let locks = runtime.block_on(site.manager());
-        let operations = start_operations(&locks);
-        for proxy in fleet.proxies() {
-            proxy.set(Mode::Blackhole);
-        }
-        let mut measure = |name: &'static str, action: &mut dyn FnMut()| {
-            let started = Instant::now();
-            action();
-            let elapsed = started.elapsed();
-            let least = shortest.entry(name).or_insert(elapsed);
-            *least = elapsed.min(*least);
-        };
-        for (key, operation) in operations {
-            let mut operation = Some(operation);
-            measure(key, &mut || drop(operation.take()));
-        }
-        let mut locks = Some(locks);
-        measure("manager", &mut || drop(locks.take()));
-        for proxy in fleet.proxies() {
-            proxy.set(Mode::Pass);
-        }
-        runtime.block_on(fleet.assert_no_keys("*"));
+    let [locks, other] = [(); 2].map(|()| runtime.block_on(fleet.patient_manager()));
+    let operations = start_operations(&locks);
+    assert_eq!(operations.len(), KEYS.len());
+    for proxy in fleet.proxies() {
+        proxy.set(Mode::Blackhole);
     }
-    println!("{shortest:?}");
-    assert_eq!(shortest.len(), KEYS.len() + 1);
-    assert!(
-        shortest.values().all(|least| *least < LIMIT),
-        "{shortest:?}"
-    );
+    let earlier_request = runtime.spawn(other.lock("earlier").acquire());
+    drop(operations);
+    drop(locks);
+    assert!(!earlier_request.is_finished());
+    for proxy in fleet.proxies() {
+        proxy.set(Mode::Pass);
+    }
+    drop(runtime.block_on(earlier_request));
+    for key in KEYS {
+        runtime.block_on(fleet.assert_no_keys(key));
+    }
 }
 
 /// A forked process does not have the thread of the manager, so a call must not wait for it.
 #[test]
 #[expect(unsafe_code, reason = "there is no safe fork")]
 fn a_forked_process_gets_an_error_and_cannot_release_locks() {
+    lock_tests::require_own_process();
     let fleet = Fleet::start(1);
     let locks = fleet.manager();
     let held = executor::block_on(locks.lock("k").ttl(TTL).wait(DEADLINE).acquire());

@@ -64,21 +64,27 @@ async fn a_ttl_longer_than_max_ttl_is_shortened() {
 #[tokio::test]
 async fn every_ttl_up_to_a_second_works_or_causes_a_typed_error() {
     let fleet = Fleet::start(1);
-    let locks = fleet.manager();
+    let locks = fleet.patient_manager().await;
+    let mut successes = 0;
     for millis in 0..1000 {
+        let started = std::time::Instant::now();
         let ttl = Duration::from_millis(millis);
         let request = locks.lock(format!("k{millis}")).ttl(ttl);
         match request.acquire().await {
             Ok(lease) => {
                 assert!(lease.remaining() < ttl, "{ttl:?}: {:?}", lease.remaining());
+                successes += 1;
             }
             Err(LockError::InvalidTtl { .. }) => assert!(millis < 3, "{ttl:?}"),
             Err(LockError::NoQuorum { .. } | LockError::Lost { .. }) => {
-                assert!(millis < 500, "{ttl:?}");
+                // The call must have used up most of the TTL, of which 2 ms and 1% are reserved for clock drift.
+                let used = started.elapsed() + Duration::from_millis(3);
+                assert!(used >= ttl / 2, "{ttl:?}: {used:?}");
             }
             Err(error) => panic!("{ttl:?}: {error}"),
         }
     }
+    assert!(successes > 0);
     fleet.assert_no_key_without_ttl();
     fleet.assert_no_keys("*").await;
 }

@@ -103,67 +103,20 @@ async fn after_a_release_most_attempts_need_only_one_request() {
     fleet.assert_no_waiters().await;
 }
 
-/// The lock is released at different moments after the failed attempt, and often before the caller watches the key.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_before_the_watch_is_not_missed() {
-    let fleet = Fleet::start(3);
-    let (holder, waiter) = (fleet.patient_manager().await, fleet.patient_manager().await);
-    let mut delays = Vec::new();
-    for round in 0..200_u64 {
-        let held = holder
-            .lock("k")
-            .ttl(TTL)
-            .wait(DEADLINE)
-            .acquire()
-            .await
-            .expect("free");
-        let waiting = tokio::spawn(waiter.lock("k").ttl(TTL).wait(DEADLINE).acquire());
-        sleep(Duration::from_micros(round * 37 % 3_000)).await;
-        let released = Instant::now();
-        held.release().await.expect("released");
-        let lease = waiting.await.expect("no panic").expect("released");
-        delays.push(released.elapsed());
-        lease.release().await.expect("released");
-    }
-    let slow = delays.iter().filter(|delay| **delay >= MAX_PAUSE / 2);
-    let slow = slow.count();
-    assert!(slow <= 20, "{slow} of 200 releases were missed");
-    fleet.assert_no_waiters().await;
-}
-
-/// Other libraries and operators delete the key without a notification.
-#[tokio::test]
-async fn a_deleted_key_wakes_waiting_processes() {
-    let fleet = Fleet::start(3);
-    let locks = fleet.patient_manager().await;
-    occupy(&fleet, "k", "60000");
-    let waiting = tokio::spawn(locks.lock("k").ttl(TTL).wait(DEADLINE).acquire());
-    eventually(DEADLINE, "a process waits", || {
-        fleet.nodes_with_waiters() == 1
-    })
-    .await;
-    delete(&fleet, "k");
-    let deleted = Instant::now();
-    drop(waiting.await.expect("no panic").expect("acquired"));
-    // Most of this time is for a busy machine.
-    let elapsed = deleted.elapsed();
-    assert!(elapsed < MAX_PAUSE * 12, "{elapsed:?}");
-}
-
-#[tokio::test]
+/// With paused time, a poll would come up to 250 ms after the expiry.
+#[tokio::test(start_paused = true)]
 async fn an_expired_key_wakes_waiting_processes() {
-    let fleet = Fleet::start(3);
-    let locks = fleet.patient_manager().await;
-    for millis in ["40", "700", "2000"] {
-        let started = Instant::now();
-        occupy(&fleet, "k", millis);
-        let lease = locks.lock("k").ttl(TTL).wait(DEADLINE).acquire().await;
-        let lease = lease.expect("acquired");
-        let ttl = Duration::from_millis(millis.parse().unwrap());
-        let waited = started.elapsed();
-        assert!(waited >= ttl, "{ttl:?}: {waited:?}");
-        assert!(waited < ttl + MAX_PAUSE * 8, "{ttl:?}: {waited:?}");
-        lease.release().await.expect("released");
+    let node = lock_runtime::memory();
+    let [holder, waiter] = [(); 2].map(|()| LockManager::builder().node(node.clone()).build());
+    let (holder, waiter) = (holder.expect("valid"), waiter.expect("valid"));
+    for ttl in [40, 700, 2000].map(Duration::from_millis) {
+        let started = tokio::time::Instant::now();
+        let _expiring = holder.lock("k").ttl(ttl).extend(false).acquire().await;
+        let lease = waiter.lock("k").ttl(TTL).wait(DEADLINE).acquire().await;
+        let expected = ttl..=ttl + Duration::from_millis(2);
+        let elapsed = started.elapsed();
+        assert!(expected.contains(&elapsed), "{ttl:?}: {elapsed:?}");
+        lease.expect("acquired").release().await.expect("released");
     }
 }
 

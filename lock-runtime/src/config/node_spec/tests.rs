@@ -99,28 +99,6 @@ fn a_node_that_cannot_be_used_is_named_by_place_and_address() {
     assert_eq!(build(&[]).expect_err("none"), ConfigError::NoNodes);
 }
 
-#[cfg(not(any(feature = "tls", feature = "tls-aws-lc-rs")))]
-#[test]
-fn without_tls_its_feature_is_named() {
-    for url in [
-        "rediss://u:hunter2@host:1",
-        "RedisS://host:1",
-        "valkeys://host:1",
-    ] {
-        let (scheme, _) = url.split_once("://").expect("a URL");
-        let error = build(&["redis://other:1", url])
-            .expect_err("no TLS")
-            .to_string();
-        let scheme = scheme.to_lowercase();
-        assert_eq!(
-            error,
-            format!(
-                "node 2 (`{scheme}://host:1`): TLS needs the `tls` or `tls-aws-lc-rs` feature of lock-runtime"
-            )
-        );
-    }
-}
-
 #[cfg(any(feature = "tls", feature = "tls-aws-lc-rs"))]
 #[test]
 fn what_is_for_tls_is_given_once_and_where_there_is_tls() {

@@ -186,12 +186,16 @@ mod long {
             .query("INSERT INTO payments SELECT n, 3, 500 FROM generate_series(1, 5000) n");
         backend.let_minutes_pass(600).await;
         let open = "SELECT count(*) FROM payments WHERE outcome IS NULL";
+        let mut since_first = None;
         for hundreds in (0..50).rev() {
             let has_progressed = || async {
                 let open = sqlx::query_scalar::<_, i64>(open).fetch_one(&backend.db);
                 open.await.unwrap() <= 100 * hundreds
             };
             lock_tests::eventually_async(8 * DEADLINE, "100 more are closed", has_progressed).await;
+            since_first.get_or_insert_with(std::time::Instant::now);
         }
+        let took = since_first.unwrap().elapsed();
+        println!("measured: the recovery job closed 4,900 payments in {took:.0?}");
     }
 }

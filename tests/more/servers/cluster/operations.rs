@@ -7,7 +7,6 @@ use lock_runtime::{
 use lock_tests::server::Options;
 use lock_tests::{Cluster, DEADLINE, RedisServer, eventually, ready};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 /// Keys with and without a valid hash tag, and with unusual characters.
 const UNUSUAL_KEYS: [&str; 22] = [
@@ -98,12 +97,11 @@ async fn unusual_keys_have_fencing_tokens_and_wake_waiting_calls() {
     }
 }
 
-/// With polling alone, thirty releases would take more than three seconds.
+/// A server tracks a key for a client from that client's watch until it has sent the notification.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_wakes_waiting_processes() {
     let cluster = Cluster::start().await;
     let (holder, waiter) = (cluster.manager().await, cluster.manager().await);
-    let mut delays = Vec::new();
     for round in 0..30 {
         let key = format!("k{round}");
         let held = holder.lock(&*key).ttl(TTL).acquire().await.expect("free");
@@ -113,16 +111,21 @@ async fn a_release_wakes_waiting_processes() {
             owner.exists(&format!("{{{key}}}:lock-waits"))
         })
         .await;
-        let started = Instant::now();
+        eventually(DEADLINE, "the owner tracks the key", || {
+            tracked_keys(owner) == Some(1)
+        })
+        .await;
         held.release().await.expect("held");
         let lease = waiting.await.expect("no panic").expect("released");
-        delays.push(started.elapsed());
         lease.release().await.expect("held");
+        assert_eq!(tracked_keys(owner), Some(0), "{key}");
         cluster.assert_no_waiters().await;
     }
-    delays.sort_unstable();
-    // A busy machine delays some rounds. A waiter that is not woken is slow in all of them.
-    assert!(delays[3] < Duration::from_millis(60), "{delays:?}");
+}
+
+fn tracked_keys(server: &RedisServer) -> Option<u64> {
+    let stats: redis::InfoDict = server.command(&["INFO", "stats"]);
+    stats.get("tracking_total_keys")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

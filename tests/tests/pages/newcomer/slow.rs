@@ -77,6 +77,19 @@ async fn excludes_a_second_process(source: Source, name: &'static str) {
     assert_eq!((busy.count(), lines.len()), (2, 2), "{lines:?}");
     first.write_line("");
     assert!(first.finish().await.1.contains(&"Ok(1)".into()));
+    assert_tls_feature_is_named(&project);
+}
+
+/// Only a new project has no TLS feature, because the harness enables one in all tests of the workspace.
+fn assert_tls_feature_is_named(project: &Project) {
+    for scheme in ["rediss", "RedisS", "valkeys"] {
+        let url = format!("{scheme}://u:hunter2@127.0.0.1:1");
+        let output = project.command(Some(&url)).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        let advice = "TLS needs the `tls` or `tls-aws-lc-rs` feature of lock-runtime";
+        assert!(error.contains(advice), "{error}");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
 }
 
 #[tokio::test]
