@@ -20,6 +20,7 @@ pub mod leftovers;
 pub mod logs;
 pub mod processes;
 pub mod recorder;
+mod runner;
 pub mod servers;
 pub mod wait;
 
@@ -41,6 +42,7 @@ pub use payments::Payments;
 pub use postgres::Postgres;
 pub use proxy::{Mode, Proxy};
 pub use recorder::Recorder;
+pub use runner::require_own_process;
 pub use sentinel::SentinelDeployment;
 pub use server::{Disk, RedisServer};
 pub use wait::{DEADLINE, eventually, eventually_async, eventually_blocking, stays};

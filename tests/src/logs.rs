@@ -15,6 +15,16 @@ pub fn capture() {
 /// Like [`capture`], but also calls `write` for each event whose level is not `DEBUG`. `write` may block, to simulate a
 /// slow log writer. Only the first call to either function has an effect.
 pub fn capture_through(write: fn()) {
+    crate::require_own_process();
+    install(write);
+}
+
+/// Like [`capture`], for a test that looks only for lines which no other test in its process causes.
+pub fn capture_shared() {
+    install(|| {});
+}
+
+fn install(write: fn()) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         tracing::subscriber::set_global_default(Capture(write))

@@ -33,6 +33,7 @@ async fn a_success_logs_nothing_and_errors_still_arrive_after_a_call_in_a_task()
         let line = (record.level(), record.args().to_string());
         LINES.lock().unwrap().push(line);
     });
+    lock_tests::require_own_process();
     log::set_logger(&LOGGER).unwrap();
     log::set_max_level(LevelFilter::Info);
     // The default `ttl` is longer than this, and causes no warning.
@@ -58,6 +59,7 @@ async fn a_blocked_logger_stops_no_renewal() {
             std::thread::park();
         }
     });
+    lock_tests::require_own_process();
     log::set_logger(&LOGGER).unwrap();
     log::set_max_level(LevelFilter::Trace);
     let fleet = Fleet::start(3);

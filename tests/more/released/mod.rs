@@ -19,7 +19,7 @@ pub(crate) fn built_in(directory: &str, program: &str) -> PathBuf {
         .join(format!("../target/{directory}/target/debug/{program}"));
     assert!(
         path.exists(),
-        "{} is missing: run `scripts/released together`, which builds it",
+        "{} is missing: run `scripts/test more released`, which builds it",
         path.display()
     );
     path

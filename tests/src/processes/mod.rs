@@ -197,7 +197,7 @@ pub fn built(program: &[&str]) -> Command {
     path.extend(program);
     assert!(
         path.exists(),
-        "there is no {}: `cargo build --workspace --examples --bins`",
+        "there is no {}, so run this test with `scripts/test NAME`, which builds it",
         path.display()
     );
     Command::new(path)
@@ -289,7 +289,7 @@ pub fn python(packages: &[&str]) -> Command {
     let Some(python) = candidates.iter().find(usable) else {
         panic!(
             "this test needs Python with the packages {packages:?}, and none of {candidates:?} has them. \
-             Run `scripts/setup python`, which installs them, or `pip install -r tests/interop/requirements.txt`. \
+             Run `scripts/test --tools python`, which installs them, or `pip install -r tests/interop/requirements.txt`. \
              Or set LOCK_TEST_PYTHON to a Python that has them."
         )
     };
@@ -313,7 +313,7 @@ pub fn node() -> Command {
     assert!(
         all_there && version.is_ok_and(|version| version.status.success()),
         "this test needs `node`, and the packages of tests/interop/package.json in {}. \
-         Run `scripts/setup node`, which installs both. \
+         Run `scripts/test --tools node`, which installs both. \
          Or run `npm install --prefix DIRECTORY tests/interop` and set LOCK_TEST_NODE to the directory.",
         packages.display()
     );
@@ -335,7 +335,7 @@ pub fn k6() -> Command {
     let Some(k6) = candidates.iter().find(is_usable) else {
         panic!(
             "this program needs k6, and none of {candidates:?} is k6. \
-             Run `scripts/setup k6`, which installs it. \
+             Run `scripts/test --tools k6`, which installs it. \
              Or set LOCK_K6 to the program."
         )
     };

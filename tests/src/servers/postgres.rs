@@ -130,8 +130,9 @@ impl Postgres {
         std::fs::write(&file, settings).expect("the temporary directory is writable");
         // Copy the binary, because the user that runs it may be unable to read the repository.
         let program = self.directory.path().join("pgbouncer");
-        std::fs::copy(PGBOUNCER, &program)
-            .unwrap_or_else(|error| panic!("{PGBOUNCER}: {error}. Run `scripts/setup pgbouncer`."));
+        std::fs::copy(PGBOUNCER, &program).unwrap_or_else(|error| {
+            panic!("{PGBOUNCER}: {error}. Run `scripts/test --tools pgbouncer`.")
+        });
         let process = spawn(command(&program, self.directory.path()).arg(file));
         let socket = format!("{directory}/.s.PGSQL.{POOLER_PORT}");
         eventually_blocking(DEADLINE, "PgBouncer listens", || {

@@ -236,7 +236,7 @@ fn program(name: &str) -> PathBuf {
     let program = programs.join(name);
     assert!(
         program.exists(),
-        "this test needs {name}, and there is no {}. Run `scripts/setup prometheus`, which unpacks it. \
+        "this test needs {name}, and there is no {}. Run `scripts/test --tools prometheus`, which unpacks it. \
          Or set LOCK_PROMETHEUS_BIN to the directory of prometheus, promtool and prometheus-redis-exporter.",
         program.display()
     );

@@ -31,7 +31,7 @@ pub fn installed(version: &str) -> PathBuf {
     found.unwrap_or_else(|| {
         panic!(
             "there is no redis-server {version} below {conda}, nor on the PATH. \
-             Run `scripts/setup servers`, which installs several versions."
+             Run `scripts/test --tools servers`, which installs several versions."
         )
     })
 }

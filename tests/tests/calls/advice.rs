@@ -66,6 +66,7 @@ fn the_hosts_of_a_cluster_or_of_sentinels_belong_in_one_url() {
 
 #[test]
 fn a_second_install_points_tests_to_scope() {
+    lock_tests::require_own_process();
     install(LockManager::in_memory()).unwrap();
     let error = install(LockManager::in_memory()).unwrap_err().to_string();
     assert!(error.contains("in_memory_all_due().scope("), "{error}");

@@ -12,6 +12,7 @@ const TTL: Duration = Duration::from_secs(60);
 
 /// The number of manager threads in this process.
 fn manager_threads() -> usize {
+    lock_tests::require_own_process();
     let tasks = std::fs::read_dir("/proc/self/task").expect("the threads of this process");
     // Reading fails for a thread that has just ended.
     let names = tasks

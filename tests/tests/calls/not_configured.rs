@@ -4,6 +4,7 @@ use lock_runtime::{LockError, LockManager, installed};
 
 #[tokio::test]
 async fn without_an_installed_manager_calls_return_an_error() {
+    lock_tests::require_own_process();
     assert!(
         std::env::var_os("LOCK_NODES").is_none(),
         "run this test without LOCK_NODES"

@@ -99,6 +99,7 @@ async fn it_waits_through_an_outage_and_returns_a_mistake() {
 /// `LockStarved` fires for calls that wait.
 #[tokio::test(start_paused = true)]
 async fn a_standby_does_not_count_as_waiting() {
+    lock_tests::require_own_process();
     let metrics = metrics_exporter_prometheus::PrometheusBuilder::new()
         .install_recorder()
         .expect("the first one");

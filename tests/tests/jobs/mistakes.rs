@@ -168,6 +168,7 @@ async fn due_in_is_the_earliest_start_after_an_early_run() {
 
 #[tokio::test(start_paused = true)]
 async fn a_job_is_overdue_after_one_missed_run_even_for_a_new_pod() {
+    lock_tests::require_own_process();
     let metrics = metrics_exporter_prometheus::PrometheusBuilder::new()
         .install_recorder()
         .expect("the first one");

@@ -203,6 +203,7 @@ async fn without_restart_the_end_of_a_task_is_logged_except_in_a_shutdown() {
 
 #[tokio::test(start_paused = true)]
 async fn the_metrics_show_the_leader_and_its_failures() {
+    lock_tests::require_own_process();
     let metrics = metrics_exporter_prometheus::PrometheusBuilder::new()
         .install_recorder()
         .expect("the first one");

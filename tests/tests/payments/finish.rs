@@ -175,6 +175,7 @@ async fn the_body_keeps_the_span_and_may_return_any_type() {
         tracing::Span::current().metadata().unwrap().name()
     }
     // The span of the lock has a lower level.
+    lock_tests::require_own_process();
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
         .init();

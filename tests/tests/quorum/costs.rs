@@ -155,6 +155,7 @@ async fn a_waiting_call_takes_less_than_2000_bytes() {
     let locks = LockManager::in_memory();
     let _held = locks.lock("k").ttl(TTL).acquire().await.expect("free");
     let mut calls = Vec::with_capacity(1000);
+    lock_tests::require_own_process();
     let before = live_bytes();
     for _ in 0..1000 {
         let mut call = Box::pin(tokio::task::unconstrained(wait(&locks)));

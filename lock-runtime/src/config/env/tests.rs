@@ -218,7 +218,7 @@ fn an_invalid_value_names_its_cause() {
 
 #[test]
 fn nodes_with_a_placeholder_are_either_refused_or_logged() {
-    lock_tests::logs::capture();
+    lock_tests::logs::capture_shared();
     let is_logged =
         || lock_tests::logs::captured().contains("is used as it is setting=\"LOCK_NODES");
     error("LOCK_NODES", "${NODES}");

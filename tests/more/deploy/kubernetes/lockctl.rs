@@ -51,6 +51,7 @@ async fn checkout(receipt: u32) -> Result<u32, LockError> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_command_of_the_runbook_works_in_its_pod() {
+    lock_tests::require_own_process();
     let rendered = Rendered::of("overlays/production");
     let nodes = Node::start_all(&rendered);
     let locks = manager(&rendered, &nodes)

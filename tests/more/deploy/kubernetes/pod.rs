@@ -324,7 +324,7 @@ fn exporter() -> OsString {
     let path = repository("target/prometheus/usr/bin/prometheus-redis-exporter");
     assert!(
         path.exists(),
-        "{} is missing: run `scripts/setup prometheus`, which installs it",
+        "{} is missing: run `scripts/test --tools prometheus`, which installs it",
         path.display()
     );
     path.into()

@@ -92,7 +92,7 @@ pub(crate) fn overlay(kustomization: &str, services: &str) -> String {
 fn kustomize(path: &Path) -> String {
     let output = Command::new(kubectl()).arg("kustomize").arg(path).output();
     let output = output.expect(
-        "kubectl 1.29 or later is installed: run `scripts/setup kubectl`, or set LOCK_KUBECTL",
+        "this test needs kubectl 1.29 or later: run `scripts/test --tools kubectl`, or set LOCK_KUBECTL",
     );
     let warnings = String::from_utf8_lossy(&output.stderr);
     // Users would see each warning when they apply the manifests.

@@ -49,6 +49,7 @@ async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
+    lock_tests::require_own_process();
     let postgres = five_tenants();
     let db = PgPool::connect(&postgres.url()).await.unwrap();
     let locks = LockManager::in_memory_at(UNIX_EPOCH + Duration::from_secs(DUE));

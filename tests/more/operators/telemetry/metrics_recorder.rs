@@ -61,6 +61,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 /// Installs the recorder once for this process.
 pub(crate) fn install() {
     static ONCE: Once = Once::new();
+    lock_tests::require_own_process();
     ONCE.call_once(|| {
         metrics::set_global_recorder(GlobalRecorder).expect("no other recorder is installed");
     });

@@ -41,6 +41,7 @@ async fn use_key(locks: &LockManager, key: &str, fenced: bool) {
 }
 
 async fn assert_no_leak(site: &TestNodes, fenced: bool) {
+    lock_tests::require_own_process();
     let locks = site.manager().await;
     let mut rounds = Vec::new();
     for round in 0..ROUNDS {
@@ -71,6 +72,7 @@ async fn assert_no_leak(site: &TestNodes, fenced: bool) {
 /// This is one test, because the allocator counts the memory of the whole process.
 #[tokio::test]
 async fn used_keys_leave_no_memory_behind() {
+    lock_tests::require_own_process();
     let before = live_bytes();
     let strings: Vec<_> = (0..KEYS).map(|number| format!("{number:032}")).collect();
     let counted = live_bytes().saturating_sub(before);

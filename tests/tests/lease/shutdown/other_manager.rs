@@ -12,6 +12,7 @@ async fn shutdown_warns(locks: &LockManager) -> bool {
 
 #[expect(unsafe_code, reason = "the process has no other thread yet")]
 fn implicit_manager() -> LockManager {
+    lock_tests::require_own_process();
     unsafe { std::env::set_var("LOCK_NODES", "memory()") };
     installed().unwrap()
 }
@@ -33,6 +34,7 @@ async fn the_implicit_manager_itself_shuts_down_without_the_warning() {
 
 #[tokio::test]
 async fn a_second_manager_next_to_an_installed_one_shuts_down_without_the_warning() {
+    lock_tests::require_own_process();
     let locks = LockManager::in_memory();
     install(locks.clone()).unwrap();
     let _running = locks.lock("order:1").acquire().await.unwrap();

@@ -116,7 +116,10 @@ impl Project {
 
     fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> String {
         let programs = repository().join("target/conda/newest-rust/bin");
-        assert!(programs.exists(), "run `scripts/setup newest_rust`");
+        assert!(
+            programs.exists(),
+            "this test needs the newest Rust: run `scripts/test --tools newest_rust`"
+        );
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
         let mut cargo = Command::new(programs.join("cargo"));
         cargo.args(arguments).current_dir(&self.folder);
