@@ -57,6 +57,12 @@ mod pages {
     struct PackageReadme;
     #[doc = include_str!("../../docs/cron.md")]
     struct Cron;
+    #[doc = include_str!("../../docs/recipes/billing.md")]
+    struct Billing;
+    #[doc = include_str!("../../docs/recipes/jobs.md")]
+    struct MoreJobs;
+    #[doc = include_str!("../../docs/recipes/mailing.md")]
+    struct Mailing;
     #[doc = include_str!("../../docs/recipes.md")]
     struct Recipes;
     #[doc = include_str!("../../docs/redis.md")]

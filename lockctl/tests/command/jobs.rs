@@ -105,7 +105,8 @@ async fn a_paused_job_runs_after_the_pause_is_ended() {
 async fn a_moved_job_skips_the_run_that_its_old_scheduler_made() {
     let site = Site::start(1);
     let locks = service(&site, SystemTime::now() - Duration::from_secs(5));
-    site.assert(printed(include_str!("../../../docs/cron.md")), 0);
+    let page = include_str!("../../../docs/recipes/jobs.md");
+    site.assert(printed(page), 0);
     assert!(
         invoices(&locks, DEADLINE)
             .await

@@ -47,12 +47,12 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         applies: |story| each_overlap(story, |first, _| first.has_outlived_ttl),
     },
     Exception {
-        stated: ("docs/cron.md", "When a job runs twice"),
+        stated: ("docs/job-failures.md", "When a job runs twice"),
         rules: &[TwoAnswers, RunsAgain],
         applies: |story| is_in_redis(story) && succeeded_during(story, "redis is away"),
     },
     Exception {
-        stated: ("docs/cron.md", "When a job runs twice"),
+        stated: ("docs/job-failures.md", "When a job runs twice"),
         rules: &[RunsAgain],
         applies: |story| {
             let has_died = |call: &Call| call.replica == 0 && story.happened("the process ends");

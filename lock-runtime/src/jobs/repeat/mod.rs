@@ -194,7 +194,7 @@ impl Repeat {
     /// is always made, even if `attempts` is zero.
     ///
     /// Each process counts its own attempts, so `attempts(1)` still runs a failing job once per replica. To prevent that, see
-    /// "A job that must not be retried" in `docs/cron.md`.
+    /// `docs/recipes/mailing.md`.
     pub fn attempts(self, attempts: u32) -> Self {
         self.attempts.store(attempts, Ordering::Relaxed);
         self

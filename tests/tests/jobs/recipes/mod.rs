@@ -1,8 +1,13 @@
-//! The recipes for jobs, as `docs/cron.md` prints them. Only the empty function at their end is replaced.
+//! The recipes for jobs, as `docs/cron.md` and `docs/recipes` print them. Only the empty function at their end is replaced.
 
 #[test]
-fn the_page_prints_these_recipes() {
-    let page = include_str!("../../../../docs/cron.md");
+fn the_pages_print_these_recipes() {
+    let pages = concat!(
+        include_str!("../../../../docs/cron.md"),
+        include_str!("../../../../docs/recipes/billing.md"),
+        include_str!("../../../../docs/recipes/jobs.md"),
+        include_str!("../../../../docs/recipes/mailing.md"),
+    );
     for recipe in [
         include_str!("cron.rs"),
         include_str!("scheduler.rs"),
@@ -12,7 +17,7 @@ fn the_page_prints_these_recipes() {
         include_str!("../../../more/jobs/recipes/tenants.rs"),
         include_str!("../../../more/jobs/recipes/mailing.rs"),
     ] {
-        assert!(page.contains(recipe), "{recipe}");
+        assert!(pages.contains(recipe), "{recipe}");
     }
 }
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const PAGES: [&str; 2] = [
-    include_str!("../../../../../docs/cron.md"),
+    include_str!("../../../../../docs/recipes/mailing.md"),
     include_str!("../../../../../docs/upgrading.md"),
 ];
 
