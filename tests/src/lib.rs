@@ -63,6 +63,8 @@ mod pages {
     struct MoreJobs;
     #[doc = include_str!("../../docs/recipes/mailing.md")]
     struct Mailing;
+    #[doc = include_str!("../../docs/handlers.md")]
+    struct Handlers;
     #[doc = include_str!("../../docs/recipes.md")]
     struct Recipes;
     #[doc = include_str!("../../docs/redis.md")]

@@ -78,7 +78,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/transactions.md", "Roll it out"),
+        stated: ("docs/transaction-details.md", "Roll it out"),
         rules: &[PassesTwice, TwoAnswers, RunsAgain],
         applies: |story| {
             let ran_without_database = |call: &Call| call.store == "redis" && call.has_begun();

@@ -3,23 +3,30 @@
 use super::text::{anchor, pages, read, repository};
 
 /// Pages that print parts of these files. All other pages with Rust are doctests.
-const EXCERPTS: [(&str, &[&str]); 4] = [
+const EXCERPTS: [(&str, &[&str]); 7] = [
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
         "docs/payments.md",
         &[
-            "examples/services/checkout/src/checkout.rs",
-            "examples/services/wallet.rs",
+            "tests/more/transactions/recipes/pay.rs",
+            "tests/orms/tests/orms/sqlx_test.rs",
         ],
+    ),
+    ("docs/payment-details.md", &["examples/services/wallet.rs"]),
+    (
+        "examples/services/checkout/README.md",
+        &["examples/services/checkout/src/checkout.rs"],
     ),
     ("docs/other-providers.md", &["examples/services/pay.rs"]),
     (
         "docs/transactions.md",
+        &["tests/more/transactions/recipes/withdraw.rs"],
+    ),
+    (
+        "docs/transaction-details.md",
         &[
-            "tests/more/transactions/recipes/withdraw.rs",
             "tests/more/transactions/recipes/fee.rs",
             "tests/orms/tests/orms/recipes.rs",
-            "tests/orms/tests/orms/sqlx_test.rs",
         ],
     ),
 ];

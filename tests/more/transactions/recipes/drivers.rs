@@ -1,4 +1,4 @@
-//! The recipes of `docs/transactions.md` for sqlx.
+//! The recipes of `docs/transaction-details.md` for sqlx.
 
 #[path = "../../../../examples/drivers/sqlx.rs"]
 mod code;
