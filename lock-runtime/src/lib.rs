@@ -48,31 +48,7 @@
 //!
 //! The repository's `docs` directory has recipes, the guarantees, and a fix for each error.
 //!
-//! # Glossary
-//!
-//! - **Node**: one entry in the list of Redis servers. It can also be a Sentinel group, a Redis Cluster or an in-memory
-//!   node, which messages call *embedded*.
-//! - **Quorum**: a majority of the nodes. A lock is acquired when a quorum grants it, and each node's response is its
-//!   *vote*.
-//! - **Restart guard**: the rule that excludes a restarted or promoted node from the quorum, because it may have lost
-//!   locks. Such a node *abstains*; older versions called it *young*.
-//! - **Guarded function**: a function with `#[distributed_lock]`. Its *body* is the code that runs under the lock.
-//! - **TTL**: how long the nodes keep a lock after its last renewal.
-//! - **Lease**: a lock that this process holds, renewed every third of the TTL. It is *lost* when it ends before its
-//!   release, for example because it could not be renewed in time.
-//! - **Fencing token** (*fence*): a number that increases with each new holder, so that a database can reject writes
-//!   from an earlier one.
-//! - **Job**: a function that succeeds once per *due time* (`cron`), *period* (`every`) or caller-supplied *tick*
-//!   (`tick`), across all replicas.
-//! - **Last-run record** (*record*): the entry in Redis that describes a job's last successful run.
-//! - **Stored result**: the `Ok` value that `remember` saves and returns to retries. The lock key is its idempotency
-//!   key.
-//! - **Point of no return**: the place in a body just before a side effect that must not be repeated. Only one call per
-//!   key passes it.
-//! - **In-doubt marker** (*mark*): the entry written at a point of no return. Until a stored result replaces it, the
-//!   key is *in doubt*: the side effect may or may not have happened.
-//! - **Idempotency record** (*receipt*): a stored result, job run or in-doubt marker in the `lock_claims_v1` table of
-//!   your database.
+#![doc = include_str!("glossary.md")]
 //!
 //! # Features
 //!

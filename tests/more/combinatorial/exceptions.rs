@@ -113,7 +113,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/guarantees.md", "Promises"),
+        stated: ("docs/promises.md", "Promises"),
         rules: &[BusyWithoutHolder],
         applies: |story| {
             let mut busy = story.calls.iter().filter(|call| call.is_busy_in_redis());

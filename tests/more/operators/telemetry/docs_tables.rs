@@ -1,4 +1,4 @@
-//! The tables of `docs/telemetry.md` are complete, and contain nothing that does not exist.
+//! The tables of `docs/telemetry.md` and `docs/log-events.md` are complete, and contain nothing that does not exist.
 
 use crate::operators::telemetry::metrics_recorder;
 use crate::operators::telemetry::scenario::{SECRET, run_everything};
@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use tracing::Level;
 
+const TELEMETRY: &str = "docs/telemetry.md";
+
 /// The cells of the table below a heading, without the header of the table.
-fn table(heading: &str) -> Vec<Vec<String>> {
-    let page = read(&repository("docs/telemetry.md"));
+fn table(path: &str, heading: &str) -> Vec<Vec<String>> {
+    let page = read(&repository(path));
     let (_, below) = page
         .split_once(&format!("\n## {heading}\n"))
-        .unwrap_or_else(|| panic!("docs/telemetry.md has no heading {heading:?}"));
+        .unwrap_or_else(|| panic!("{path} has no heading {heading:?}"));
     let lines = below.lines().take_while(|line| !line.starts_with("## "));
     let rows = lines.filter(|line| line.starts_with('|')).skip(2);
     let rows = rows.map(|row| {
@@ -34,7 +36,7 @@ fn quoted(cell: &str) -> Vec<&str> {
 type Metrics = BTreeMap<String, (String, BTreeMap<String, BTreeSet<String>>)>;
 
 fn documented_metrics() -> Metrics {
-    let rows = table("Metrics").into_iter().map(|row| {
+    let rows = table(TELEMETRY, "Metrics").into_iter().map(|row| {
         let [metric, kind, labels, _] = &row[..] else {
             panic!("unexpected columns: {row:?}");
         };
@@ -132,7 +134,7 @@ fn check_metrics(nodes: &[String]) {
 }
 
 fn check_spans(recorder: &TraceRecorder) {
-    let rows = table("The span");
+    let rows = table(TELEMETRY, "The span");
     let fields: BTreeSet<_> = rows.iter().map(|row| quoted(&row[0])[0]).collect();
     let outcome = rows.iter().find(|row| row[0] == "`outcome`");
     let outcomes: BTreeSet<_> = quoted(&outcome.expect("the table has this row")[2])
@@ -159,7 +161,7 @@ fn check_spans(recorder: &TraceRecorder) {
 type EventRow = (String, String, BTreeSet<String>);
 
 fn documented_events() -> BTreeSet<EventRow> {
-    let rows = table("Events").into_iter().map(|row| {
+    let rows = table("docs/log-events.md", "Events").into_iter().map(|row| {
         let [level, message, fields, _] = &row[..] else {
             panic!("unexpected columns: {row:?}");
         };

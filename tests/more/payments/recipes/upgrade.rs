@@ -1,4 +1,4 @@
-//! The steps of `docs/upgrading.md` from the earlier card recipes.
+//! The steps of `docs/upgrading/older.md` from the earlier card recipes.
 
 use super::job::sql_after;
 use super::{assert_charged_but_not_booked, assert_retries};
