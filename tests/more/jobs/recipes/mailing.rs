@@ -9,7 +9,7 @@ struct NotReached;
 
 #[distributed_lock(key = "cron:mailing", ttl = "10s", max_hold = "45m", cron = "0 9 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn mailing(db: PgPool) -> anyhow::Result<()> {
-    mail_all(&db, &lease).await
+    mail_all(&db, lease).await
 }
 
 async fn mail_all(db: &PgPool, lease: &Lease) -> anyhow::Result<()> {

@@ -23,7 +23,7 @@ async fn send_mail(recipient: i64) -> anyhow::Result<()> {
 /// 00:30 in Berlin is still the previous day in UTC.
 #[distributed_lock(key = "cron:mailing", ttl = "10s", cron = "30 0 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn early_mailing(db: PgPool) -> anyhow::Result<()> {
-    mail_all(&db, &lease).await
+    mail_all(&db, lease).await
 }
 
 /// The recipe of 0.1.5, which claims the whole run.
