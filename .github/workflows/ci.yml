@@ -12,10 +12,20 @@ permissions:
   contents: read
 
 jobs:
+  # Together, these jobs run the same checks as .ci/run.
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - ""
+          - more rest stress faults lockctl servers
+          - more deploy released recipes orms
+          - more scripts policy features api packages benches crates plain
+          - more rust slow
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,7 +34,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       # Installs the toolchain of rust-toolchain.toml.
       - run: rustup toolchain install
-      - run: .ci/run
+      # A test of lockctl creates a user namespace, which Ubuntu 24.04 denies by default.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: scripts/test ${{ matrix.arguments }}
 
   advisories:
     runs-on: ubuntu-24.04
