@@ -64,6 +64,7 @@ pub(crate) async fn acquire(
     }
     let acquired = match acquired {
         Ok(lease) => {
+            mistakes::note_own_run(manager, &call.options);
             if let Some(last) = lease.inner().last_run() {
                 note_success(manager, &call.options, &(&last).into());
             }

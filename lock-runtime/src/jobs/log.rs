@@ -87,7 +87,8 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
     let name = lease.options.name;
     let took = lease.run_time();
     let lost_its_repeat = lease.run.lost_its_repeat.load(Ordering::Acquire);
-    if lost_its_repeat && was_stopped_for_shutdown(lease) {
+    if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
+        // Only the caller has the job's own error.
         stopped_for_shutdown(lease, outcome);
     } else if lost_its_repeat && body == BodyEnd::Cancelled {
         tracing::warn!(
@@ -126,15 +127,12 @@ pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
     }
 }
 
-/// Whether another replica may start the job now, for this due time or a later one.
+/// Whether another replica may still start the job for this run's due time.
 fn can_start_elsewhere(lease: &LeaseInner) -> bool {
-    let Some(Schedule::Cron(own)) = lease.options.schedule else {
-        return true;
-    };
-    let now = lease.quorum.wall_clock.now();
-    // Only the run's own window includes the time that a rerun request has added.
-    let latest = lease.options.timetable().and_then(|it| it.at(now));
-    own.is_open(now) || latest.is_some_and(|window| window.is_open(now))
+    match lease.options.schedule {
+        Some(Schedule::Cron(window)) => window.is_open(lease.quorum.wall_clock.now()),
+        _ => true,
+    }
 }
 
 fn logs_at_info(lease: &LeaseInner) -> bool {
@@ -142,7 +140,11 @@ fn logs_at_info(lease: &LeaseInner) -> bool {
         Some(Schedule::Cron(window)) => Some(window.period()),
         schedule => schedule.and_then(Schedule::period),
     };
-    period >= Some(MIN_INFO_PERIOD) && lease.jobs().nth(1).is_none()
+    period >= Some(MIN_INFO_PERIOD) && !is_inner_job(lease)
+}
+
+fn is_inner_job(lease: &LeaseInner) -> bool {
+    lease.jobs().nth(1).is_some()
 }
 
 fn acquired_at(lease: &LeaseInner) -> SystemTime {

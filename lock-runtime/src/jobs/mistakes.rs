@@ -14,8 +14,8 @@ use crate::util::mutex::Locked;
 /// The maximum number of job keys that a manager tracks to detect two jobs sharing a key.
 const MAX_KEYS: usize = 4096;
 
-/// How long an earlier version of a job may still run after this manager has started. A run with another schedule after
-/// that time is taken as proof of a second job.
+/// How long two versions of a job may run side by side. If runs with another schedule keep a job from running for longer,
+/// they belong to a second job.
 const LONGEST_ROLLOUT: Duration = Duration::from_secs(3600);
 
 /// Warns if the tick looks like the current time, or if a different job has used the same key on this manager.
@@ -64,6 +64,8 @@ pub(super) fn check_record(
     };
     if has_other_schedule {
         log_other_schedule(manager, options, &last, every);
+    } else {
+        note_own_run(manager, options);
     }
     let tick = schedule.job().tick;
     let stored = last.tick;
@@ -81,7 +83,23 @@ pub(super) fn check_record(
     Ok(())
 }
 
-/// A record does not name its function, so only its age can tell a second job from a changed schedule.
+/// Records that the job has run with this process's schedule, here or on another replica.
+pub(super) fn note_own_run(manager: &ManagerInner, options: &LockOptions) {
+    let mut displaced = manager.displaced_jobs.locked();
+    displaced.remove(&options.first_key());
+}
+
+/// Returns for how long the job has only found last runs with another schedule, including the one that it found now.
+fn time_displaced(manager: &ManagerInner, options: &LockOptions) -> Duration {
+    let now = manager.quorum.runtime.now();
+    let mut displaced = manager.displaced_jobs.locked();
+    if displaced.len() >= MAX_KEYS {
+        displaced.clear();
+    }
+    now.saturating_duration_since(*displaced.entry(options.first_key()).or_insert(now))
+}
+
+/// A record does not name its function, so only its time can tell a second job from a changed schedule.
 fn log_other_schedule(
     manager: &ManagerInner,
     options: &LockOptions,
@@ -94,8 +112,7 @@ fn log_other_schedule(
         format!("every {}", HumanDuration(every))
     };
     let other = format!("a job of {} ({kind}) that {last}", last.owner);
-    let uptime = manager.quorum.runtime.since(manager.created);
-    if uptime.saturating_sub(last.age) > LONGEST_ROLLOUT {
+    if time_displaced(manager, options).saturating_sub(last.age) > LONGEST_ROLLOUT {
         warn_of_shared_key(options, &other);
     } else if SETTING_LINES
         .may_log(options.name, "other schedule")

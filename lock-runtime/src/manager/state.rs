@@ -22,7 +22,6 @@ pub(crate) struct ManagerInner {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) acquirer: Acquirer,
     pub(crate) max_ttl: Duration,
-    pub(crate) created: Instant,
     /// Whether jobs are due even after their `catch_up` window has closed. Set by `in_memory_all_due` for tests.
     pub(crate) all_jobs_are_due: bool,
     pub(crate) meters: Meters,
@@ -33,6 +32,8 @@ pub(crate) struct ManagerInner {
     pub(crate) last_run_reads: Semaphore,
     /// A description of the job that last used each key, for detecting two jobs that share a key.
     pub(crate) jobs: Mutex<HashMap<LockKey, String>>,
+    /// For each key, since when its job has only found last runs with another schedule.
+    pub(crate) displaced_jobs: Mutex<HashMap<LockKey, Instant>>,
     /// The name of the function with `remember` that last used each key or key template, indexed by
     /// `(is_template, hash)`.
     pub(crate) remember_key_users: Mutex<HashMap<(bool, u64), &'static str>>,
@@ -43,7 +44,6 @@ impl ManagerInner {
         let quorum = Arc::new(quorum);
         Self {
             acquirer: Acquirer::new(&quorum, max_ttl),
-            created: quorum.runtime.now(),
             quorum,
             max_ttl,
             all_jobs_are_due: false,
@@ -52,6 +52,7 @@ impl ManagerInner {
             reruns: Arc::default(),
             last_run_reads: Semaphore::new(MAX_CONCURRENT_READS),
             jobs: Mutex::default(),
+            displaced_jobs: Mutex::default(),
             remember_key_users: Mutex::default(),
         }
     }

@@ -161,7 +161,7 @@ fn start_log(options: &Options) {
             .with_target("lock_runtime::node::redis::cluster", nodes)
             .with_target("lock_runtime::config", LevelFilter::WARN)
             .with_target("lock_runtime::options", LevelFilter::WARN)
-            .with_target("lock_runtime::jobs::mistakes", LevelFilter::WARN)
+            .with_target("lock_runtime::jobs::mistakes", LevelFilter::INFO)
             .with_target("lock_runtime::lease", LevelFilter::WARN)
             .with_target("lock_runtime::lease::", LevelFilter::OFF),
     };

@@ -185,3 +185,11 @@ async fn crontab_lines_that_shared_a_flock_both_run() {
     assert_end(&mut frequent, 0).await;
     assert_eq!(assert_end(&mut nightly, 0).await, "imported");
 }
+
+#[test]
+fn a_single_run_names_another_schedule_on_its_key() {
+    let site = Site::start(1);
+    site.assert("$RUN --wait 60s --every 1h -- true", 0);
+    let (_, message) = site.assert("$RUN --every 1d -- false", 0);
+    assert!(message.contains("share a key"), "{message}");
+}

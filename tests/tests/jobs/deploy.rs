@@ -121,6 +121,20 @@ async fn a_stop_after_the_catch_up_window_is_an_error_that_names_the_command() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_after_the_next_due_time_is_an_error_even_without_repeat() {
+    let locks = at_the_due_time();
+    let job = locks.lock("secret").cron("* * * * *");
+    spawn(job.run(|lease| process(lease, 100)));
+    sleep(SECOND * 70).await;
+    locks.shutdown(GRACE).await;
+    assert_lines(&[
+        &["job started"],
+        &["WARN", "took longer than catch_up"],
+        &["ERROR", "lockctl rerun"],
+    ]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_panic_during_a_shutdown_is_still_an_error() {
     let locks = at_the_due_time();
     let job = nightly(&locks);

@@ -139,6 +139,20 @@ async fn another_schedule_that_outlasts_a_rollout_is_a_second_job() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_old_replica_does_not_warn_during_the_rollout_of_a_new_schedule() {
+    logs::capture();
+    let old = pod();
+    for _ in 0..2 {
+        sleep(DAY).await;
+        every(&old, HOUR).await.expect("a new period");
+        sleep(MINUTE * 30).await;
+        every(&pod(), MINUTE).await.expect("a new period");
+        last_run(every(&old, HOUR).await);
+    }
+    assert_eq!(logged("WARN"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tick_from_a_clock_is_reported_once() {
     logs::capture();
     let locks = pod();

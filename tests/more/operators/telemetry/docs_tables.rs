@@ -161,13 +161,15 @@ fn check_spans(recorder: &TraceRecorder) {
 type EventRow = (String, String, BTreeSet<String>);
 
 fn documented_events() -> BTreeSet<EventRow> {
-    let rows = table("docs/log-events.md", "Events").into_iter().map(|row| {
-        let [level, message, fields, _] = &row[..] else {
-            panic!("unexpected columns: {row:?}");
-        };
-        let fields = quoted(fields).into_iter().map(str::to_owned).collect();
-        (level.clone(), message.clone(), fields)
-    });
+    let rows = table("docs/log-events.md", "Events")
+        .into_iter()
+        .map(|row| {
+            let [level, message, fields, _] = &row[..] else {
+                panic!("unexpected columns: {row:?}");
+            };
+            let fields = quoted(fields).into_iter().map(str::to_owned).collect();
+            (level.clone(), message.clone(), fields)
+        });
     rows.collect()
 }
 
