@@ -39,6 +39,7 @@ async fn a_success_logs_nothing_and_errors_still_arrive_after_a_call_in_a_task()
     // The default `ttl` is longer than this, and causes no warning.
     let builder = LockManager::builder().node(memory());
     let locks = builder.max_ttl(Duration::from_secs(20)).build().unwrap();
+    assert_eq!(LINES.lock().unwrap().drain(..).count(), 1, "the start");
     assert_eq!(locks.scope(pay(1)).await.unwrap(), 1);
     assert_eq!(*LINES.lock().unwrap(), []);
 
