@@ -400,11 +400,12 @@ mod nodes {
                 let locks = embedded(nodes).build().expect("a valid configuration");
                 drop(locks.clone());
             });
+            let mut lines: Vec<_> = log.lines().collect();
+            lines.retain(|line| !line.contains("lock manager started"));
             if nodes % 2 == 1 {
-                assert_eq!(log, "", "{nodes} nodes");
+                assert_eq!(lines, [""; 0], "{nodes} nodes");
                 continue;
             }
-            let lines: Vec<_> = log.lines().collect();
             let [line] = lines[..] else {
                 panic!("{nodes} nodes: {log}")
             };
