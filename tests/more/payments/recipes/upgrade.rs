@@ -6,7 +6,7 @@ use crate::payments::provider::id;
 use crate::payments::service::Backend;
 use lock_tests::{DEADLINE, eventually};
 
-const PAGE: &str = include_str!("../../../../docs/upgrading.md");
+const PAGE: &str = include_str!("../../../../docs/upgrading/older.md");
 
 const EARLIER_TABLES: &str = "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL)";
 
