@@ -1,4 +1,4 @@
-//! The functions for both ORMs in `docs/transactions.md`.
+//! The functions for both ORMs in `docs/transaction-details.md`.
 
 use anyhow::Result;
 use diesel::ExpressionMethods;

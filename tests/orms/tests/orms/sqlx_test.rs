@@ -1,4 +1,4 @@
-//! The test of `docs/transactions.md`. `main.rs` runs it with a server.
+//! The test of `docs/payments.md`. `main.rs` runs it with a server.
 
 use anyhow::Result;
 use lock_runtime::{LockManager, distributed_lock};
