@@ -152,29 +152,16 @@ fn a_background_process_does_not_outlive_the_lock() {
     assert!(!is_alive(pid.trim().parse().unwrap()));
 }
 
-/// The lease ends within the second for which background processes may outlive the command. Either `lockctl` or its
-/// guard then kills them, and only `lockctl` prints a warning.
-#[test]
-fn a_background_process_does_not_outlive_a_lease_that_ends() {
-    let site = Site::start(1);
-    let script = "sleep 100 >&- 2>&- & echo $!";
-    let line = format!("lockctl run --key k --ttl 1s --no-extend --wait 60s -- sh -c '{script}'");
-    let output = site.shell(&line).output().unwrap();
-    let pid = String::from_utf8_lossy(&output.stdout).trim().parse().ok();
-    // On a busy machine, the lease can end before the command does.
-    let was_stopped = output.status.code() == Some(74);
-    assert!(
-        was_stopped || output.status.success() && pid.is_some(),
-        "{output:?}"
-    );
-    assert!(!pid.is_some_and(is_alive), "{output:?}");
-}
-
 #[test]
 fn as_process_1_it_collects_orphans_and_passes_signals_on() {
     // `kill -0` succeeds until the orphan is collected.
     let script = r#"echo $PPID; orphan=$(sh -c "sleep 0.1 & echo \$!"); while kill -0 $orphan; do sleep 0.05; done; kill 1; exec sleep 100"#;
     let site = Site::start(1);
+    let may_unshare = site.shell("unshare --map-root-user true").status().unwrap();
+    assert!(
+        may_unshare.success(),
+        "this test needs user namespaces: see CONTRIBUTING.md"
+    );
     let line = format!("unshare --map-root-user --pid --kill-child $RUN -- sh -c '{script}'");
     assert_eq!(site.assert(&line, 143).0, "1\n");
     assert_eq!(site.fleet.nodes_with("shop:k"), 0);

@@ -10,7 +10,12 @@ use std::sync::LazyLock;
 /// The output of `redis-server --version`.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     let binary = binary();
-    version_output(&binary).unwrap_or_else(|error| panic!("{}: {error}", binary.display()))
+    version_output(&binary).unwrap_or_else(|error| {
+        panic!(
+            "{}: {error}. Run `scripts/test`, which installs it.",
+            binary.display()
+        )
+    })
 });
 
 /// The output of `--version`, for example `Redis server v=6.2.14 sha=…`.

@@ -70,9 +70,8 @@ async fn it_works_within_ten_seconds_after_an_outage_of_a_minute() {
             before = after;
         }
         assert!(database.terms().is_sorted_by(|a, b| a < b));
-        for locks in pods {
-            locks.shutdown(SECOND).await;
-        }
+        // All at once, because a cancelled term still counts as working.
+        futures_util::future::join_all(pods.iter().map(|locks| locks.shutdown(SECOND))).await;
     }
 }
 

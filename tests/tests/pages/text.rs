@@ -192,7 +192,7 @@ async fn a_server_with_the_documented_settings_works() {
         .stdout(std::process::Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .expect("redis-server starts");
+        .expect("this test needs redis-server: run `scripts/test`, which installs it");
     let node = format!("redis+unix://{path}/socket?user=shop&pass=password");
     let locks = lock_tests::patient_builder().node(node).prefix("shop:");
     let locks = locks.build().expect("the URL is valid");

@@ -305,7 +305,10 @@ pub(crate) fn program(word: &str, image: &str) -> String {
         "payments" | "cron" => example(word).get_program().to_owned(),
         "redis_exporter" => exporter(),
         "redis-server" if image.starts_with("valkey/valkey:9.1.") => {
-            repository("target/conda/valkey-9.1/bin/redis-server").into()
+            let server = repository("target/conda/valkey-9.1/bin/redis-server");
+            let advice = "this test needs Valkey: run `scripts/test --tools servers`";
+            assert!(server.exists(), "{advice}");
+            server.into()
         }
         "redis-server" => {
             let (_, version) = image.rsplit_once(':').expect("the image has a tag");

@@ -67,6 +67,7 @@ async fn expired_lease(locks: &LockManager) -> Arc<Lease> {
 /// Panics if the test is in a deadlock. The test has its own thread, because a thread in a deadlock never ends.
 fn assert_no_deadlock(test: impl AsyncFnOnce() + Send + 'static) {
     const DEADLINE: Duration = Duration::from_secs(30);
+    lock_tests::require_own_process();
     let (done, ended) = mpsc::channel();
     std::thread::spawn(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();

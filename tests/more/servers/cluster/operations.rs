@@ -97,9 +97,10 @@ async fn unusual_keys_have_fencing_tokens_and_wake_waiting_calls() {
     }
 }
 
-/// A server tracks a key for a client from that client's watch until it has sent the notification.
+/// A server tracks a key for a client from that client's watch until it has sent the notification. Clients handle that
+/// notification as they do on a single server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_wakes_waiting_processes() {
+async fn a_waiting_process_watches_the_key_on_its_shard() {
     let cluster = Cluster::start().await;
     let (holder, waiter) = (cluster.manager().await, cluster.manager().await);
     for round in 0..30 {

@@ -61,6 +61,7 @@ mod blocking {
     }
 
     fn clients(locks: &LockManager, ids: Range<usize>) -> Vec<JoinHandle<std::io::Result<()>>> {
+        lock_tests::require_own_process();
         ids.map(|id| tokio::spawn(locks.scope(export(id))))
             .collect()
     }
