@@ -255,3 +255,20 @@ async fn a_run_that_waited_for_the_success_of_the_previous_one_is_no_takeover() 
     assert!(logged("late catch-up").len() >= 3, "{}", logs::captured());
     assert_eq!(logged("takeover"), [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_finishes_on_cancel_and_its_nested_lock_see_a_shutdown() {
+    #[lock_runtime::distributed_lock(key = "outer", on_cancel = finish, lease = lease)]
+    async fn outer() -> anyhow::Result<bool> {
+        let inner = lock_runtime::installed()?.lock("inner");
+        inner.run(async |lease| lease.shutting_down().await).await?;
+        Ok(lease.is_shutting_down())
+    }
+
+    let locks = pod();
+    let call = spawn(locks.scope(outer()));
+    sleep(SECOND).await;
+    assert!(!call.is_finished());
+    assert_eq!(locks.shutdown(GRACE).await.stopped, 0);
+    assert!(call.await.unwrap().unwrap());
+}
