@@ -1,1 +1,1 @@
-CREATE TABLE bookings (id bigserial PRIMARY KEY, payment bigint NOT NULL);
+CREATE TABLE bookings (id bigserial PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL);

@@ -1,20 +1,17 @@
-//! The test of `docs/payments.md`. `main.rs` runs it with a server.
+//! The test of `docs/payments.md`, with that page's `pay`. `main.rs` runs it with a server.
 
-use anyhow::Result;
-use lock_runtime::{LockManager, distributed_lock};
-use sqlx::PgPool;
+include!("../../../more/transactions/recipes/pay.rs");
 
-#[distributed_lock(key = "pay:{id}", ttl = "8s", remember = "24h", database = db, transaction = tx)]
-async fn pay(db: PgPool, id: i64) -> Result<i64> {
-    let book = sqlx::query_scalar("INSERT INTO bookings (payment) VALUES ($1) RETURNING id");
-    Ok(book.bind(id).fetch_one(tx).await?)
-}
+use lock_runtime::LockManager;
 
 #[sqlx::test]
-async fn a_retry_gets_the_first_booking(db: PgPool) -> Result<()> {
-    let first = LockManager::in_memory().scope(pay(db.clone(), 7)).await?;
+async fn a_retry_gets_the_first_booking(db: sqlx::PgPool) -> anyhow::Result<()> {
+    let key = uuid::Uuid::from_u128(1);
+    let first = LockManager::in_memory()
+        .scope(pay(db.clone(), 7, key, 100))
+        .await?;
     // Another manager stands for another replica.
-    let retry = LockManager::in_memory().scope(pay(db, 7)).await?;
+    let retry = LockManager::in_memory().scope(pay(db, 7, key, 100)).await?;
     assert_eq!(retry, first);
     Ok(())
 }
