@@ -28,6 +28,9 @@ type Named = (&'static str, Scenario);
 /// Longer than the TTL, so that a held lock needs a renewal during the peak.
 const PEAK: (f64, Duration) = (3.0, Duration::from_secs(10));
 
+/// With more, two cores are saturated, and the results show a shortage of CPU time instead of overloaded servers.
+const CONCURRENT_VARIANTS: usize = 2;
+
 const SHORT_PAUSE: Scenario = Scenario::new(Incident::Pause(Duration::from_millis(500)), 0.6);
 const LONG_PAUSE: Scenario = Scenario::new(Incident::Pause(Duration::from_secs(2)), 0.8);
 const STEPS: Scenario = Scenario::new(Incident::Surge(&[(1.3, Duration::from_secs(6)), PEAK]), 0.6);
@@ -74,55 +77,46 @@ async fn compare(report: &mut Report, scenarios: &[Named]) {
 
 pub(crate) async fn variants(report: &mut Report) {
     let long_wait = Duration::from_secs(5);
-    // A batch runs at the same time. Surges need more CPU time, so their batches are smaller.
-    let batches: [&[Named]; 4] = [
-        &[
-            (
-                "pause, no wait",
-                LONG_PAUSE.with(|it| it.wait = Duration::ZERO),
-            ),
-            ("pause, 5 s wait", LONG_PAUSE.with(|it| it.wait = long_wait)),
-            ("pause, one server", LONG_PAUSE.with(|it| it.servers = 1)),
-            ("pause, five servers", LONG_PAUSE.with(|it| it.servers = 5)),
-            ("pause, 50 replicas", LONG_PAUSE.with(|it| it.replicas = 50)),
-            ("reset", RESET),
-            ("reset, TLS", RESET.with(|it| it.has_tls = true)),
-        ],
-        &[
-            ("surge, 5 s wait", JUMP.with(|it| it.wait = long_wait)),
-            ("surge, no wait", JUMP.with(|it| it.wait = Duration::ZERO)),
-            ("surge, five servers", JUMP.with(|it| it.servers = 5)),
-        ],
-        &[
-            ("surge, one server", JUMP.with(|it| it.servers = 1)),
-            ("surge, 50 replicas", JUMP.with(|it| it.replicas = 50)),
-            (
-                "surge, job and leader",
-                JUMP.with(|it| it.has_job_and_leader = true),
-            ),
-        ],
-        &[
-            (
-                "surge, 20 hot keys",
-                JUMP.with(|it| it.kind = Kind::HotKeys),
-            ),
-            (
-                "surge, semaphores",
-                JUMP.with(|it| it.kind = Kind::Semaphores),
-            ),
-            (
-                "surge, three keys",
-                JUMP.with(|it| it.kind = Kind::SeveralKeys),
-            ),
-            ("surge, `fenced`", JUMP.with(|it| it.kind = Kind::Fenced)),
-            (
-                "surge, `remember`",
-                JUMP.with(|it| it.kind = Kind::Remember),
-            ),
-        ],
+    let scenarios = [
+        (
+            "pause, no wait",
+            LONG_PAUSE.with(|it| it.wait = Duration::ZERO),
+        ),
+        ("pause, 5 s wait", LONG_PAUSE.with(|it| it.wait = long_wait)),
+        ("pause, one server", LONG_PAUSE.with(|it| it.servers = 1)),
+        ("pause, five servers", LONG_PAUSE.with(|it| it.servers = 5)),
+        ("pause, 50 replicas", LONG_PAUSE.with(|it| it.replicas = 50)),
+        ("reset", RESET),
+        ("reset, TLS", RESET.with(|it| it.has_tls = true)),
+        ("surge, 5 s wait", JUMP.with(|it| it.wait = long_wait)),
+        ("surge, no wait", JUMP.with(|it| it.wait = Duration::ZERO)),
+        ("surge, five servers", JUMP.with(|it| it.servers = 5)),
+        ("surge, one server", JUMP.with(|it| it.servers = 1)),
+        ("surge, 50 replicas", JUMP.with(|it| it.replicas = 50)),
+        (
+            "surge, job and leader",
+            JUMP.with(|it| it.has_job_and_leader = true),
+        ),
+        (
+            "surge, 20 hot keys",
+            JUMP.with(|it| it.kind = Kind::HotKeys),
+        ),
+        (
+            "surge, semaphores",
+            JUMP.with(|it| it.kind = Kind::Semaphores),
+        ),
+        (
+            "surge, three keys",
+            JUMP.with(|it| it.kind = Kind::SeveralKeys),
+        ),
+        ("surge, `fenced`", JUMP.with(|it| it.kind = Kind::Fenced)),
+        (
+            "surge, `remember`",
+            JUMP.with(|it| it.kind = Kind::Remember),
+        ),
     ];
     let mut results = Vec::new();
-    for batch in batches {
+    for batch in scenarios.chunks(CONCURRENT_VARIANTS) {
         results.extend(together(batch).await);
     }
     summary::print(
