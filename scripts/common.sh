@@ -10,7 +10,7 @@ fail() {
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
-# The compiler is faster with huge pages. Redis reads this variable too, so tests must not get it.
+# The compiler is faster with huge pages. Redis reads this variable too, so the test harness removes it.
 with_huge_pages() {
     if [[ -d /sys/kernel/mm/transparent_hugepage ]]; then local -x MALLOC_CONF=thp:always,metadata_thp:always; fi
     "$@"

@@ -350,6 +350,8 @@ impl RedisServer {
         let binary = self.binary.lock().unwrap_or_else(PoisonError::into_inner);
         let binary = Path::new(&*binary);
         let mut command = Command::new(binary);
+        // The scripts set this to give the compiler huge pages, which would also inflate each server's memory.
+        command.env_remove("MALLOC_CONF");
         if let Some(configuration) = &self.options.sentinel {
             let file = self.data_directory().join("sentinel.conf");
             // The Sentinel saves its state in this file, so a restart must not overwrite it.
