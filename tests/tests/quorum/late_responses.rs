@@ -1,7 +1,7 @@
 //! A replica whose responses arrive after `node_timeout` must not keep taking locks that it cannot use.
 
 use lock_runtime::{LockManager, LockRequest};
-use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, ready};
+use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually_async, ready};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,11 +27,15 @@ async fn takes_no_lock_until_it_recovers(modes: &[Mode]) {
     let fleet = Fleet::start(modes.len()).behind_proxies();
     fleet.bootstrap().await;
     let locks = fleet.builder().node_timeout(TIMEOUT).build().unwrap();
-    eventually(DEADLINE, "all nodes are connected", || {
-        fleet.proxies().iter().all(|it| it.open_connections() > 0)
+    // `ready` only waits for a majority. A node that finished its handshake later would get a `SET` of its voting record.
+    eventually_async(DEADLINE, "a lock reaches every node", || async {
+        let Ok(lease) = locks.lock("everywhere").acquire().await else {
+            return false;
+        };
+        let nodes = fleet.nodes_with("everywhere");
+        lease.release().await.is_ok() && nodes == modes.len()
     })
     .await;
-    ready(&locks).await;
     for (proxy, mode) in fleet.proxies().iter().zip(modes) {
         proxy.set(mode.clone());
     }
