@@ -6,5 +6,6 @@ mod bad_input;
 mod braces;
 mod dropped_manager;
 mod error_sources;
+mod http_responses;
 mod nesting;
 mod not_configured;
