@@ -28,7 +28,7 @@ impl Answers {
             return Ok(None);
         }
         if self.parser.is_none()
-            && let Some((value, rest)) = parse_simple(bytes)
+            && let Some((value, rest)) = parse_simple(bytes).or_else(|| parse_short_array(bytes))
         {
             *bytes = rest;
             return Ok(Some(value));
@@ -77,6 +77,21 @@ fn parse_simple(bytes: &[u8]) -> Option<(Value, &[u8])> {
     }
 }
 
+/// Like [`parse_simple`], for an array of up to nine such values. The scripts of jobs and results return these.
+fn parse_short_array(bytes: &[u8]) -> Option<(Value, &[u8])> {
+    let [b'*', digit @ b'0'..=b'9', b'\r', b'\n', rest @ ..] = bytes else {
+        return None;
+    };
+    let length = usize::from(digit - b'0');
+    let (mut values, mut rest) = (Vec::with_capacity(length), rest);
+    for _ in 0..length {
+        let (value, after) = parse_simple(rest)?;
+        values.push(value);
+        rest = after;
+    }
+    Some((Value::Array(values), rest))
+}
+
 /// Feeds received bytes to the fallback parser. The last byte is returned by a separate read, so if the parser needed
 /// that byte to finish a response, it cannot have buffered part of a later one.
 struct ParserInput<'a, 'b> {
@@ -115,6 +130,10 @@ mod tests {
         "-NOSCRIPT no\r\n",
         "*0\r\n",
         "*3\r\n:1\r\n_\r\n$1\r\na\r\n",
+        "*2\r\n:1\r\n*1\r\n:2\r\n",
+        "*2\r\n$1\r\na\r\n-ERR no\r\n",
+        "*10\r\n_\r\n_\r\n_\r\n_\r\n_\r\n_\r\n_\r\n_\r\n_\r\n_\r\n",
+        "*-1\r\n",
         ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n",
         "=7\r\ntxt:_\r\n\r\n",
     ];
