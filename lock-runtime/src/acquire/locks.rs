@@ -72,8 +72,8 @@ impl Acquisition for Locks<'_> {
             let others = &acquirer.quorum.other_processes;
             watch.expects_contention = self.turns.iter().any(|turn| others.has_waiters(turn.key()));
         }
-        let needs_proof = is_last || self.turns.iter().any(Turn::has_overdue_caller);
-        let strategy = if watch.expects_contention && !needs_proof {
+        let needs_proof = || is_last || self.turns.iter().any(Turn::has_overdue_caller);
+        let strategy = if watch.expects_contention && !needs_proof() {
             Strategy::FirstNodeFirst
         } else {
             Strategy::AllAtOnce

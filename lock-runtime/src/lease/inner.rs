@@ -17,7 +17,7 @@ use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket, renewal_delay};
 use super::result::{Chosen, FreshResult};
 use super::turns::TransactionSlot;
-use crate::error::{Listed, LockError, NodeVote};
+use crate::error::{Listed, NodeVote};
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Turn, handover};
 use crate::node::{Content, KeptRecord};
@@ -94,9 +94,7 @@ impl LeaseInner {
         let keep = Some(options.hold_at_least).filter(|keep| !keep.is_zero());
         for (turn, grant) in &mut grants {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
-            let left = expiry.remaining(acquired);
-            let busy = LockError::busy(turn.key(), left, Vec::new());
-            turn.record_lease(&expiry, &busy);
+            turn.record_lease(&expiry, acquired);
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.fencing_token());
         let fence = fences.max().filter(|_| options.fenced);
@@ -134,7 +132,7 @@ impl LeaseInner {
             .options
             .ttl
             .saturating_sub(inner.expiry.remaining(acquired));
-        let renewal = inner.next_check(renewal_delay(inner.options.ttl, used));
+        let renewal = inner.next_check(acquired, renewal_delay(inner.options.ttl, used));
         inner.renewer.add(&inner, renewal.unwrap_or(acquired));
         inner
     }
@@ -272,8 +270,7 @@ impl LeaseInner {
 
     /// Returns when the renewer must next check this lease: after the `renewal` delay or at the deadline, whichever
     /// comes first. A lease that is not renewed is checked only at its deadline. Returns `None` if no time is left.
-    pub(super) fn next_check(&self, renewal: Duration) -> Option<Instant> {
-        let now = self.quorum.runtime.now();
+    pub(super) fn next_check(&self, now: Instant, renewal: Duration) -> Option<Instant> {
         let left = self.expiry.remaining(now);
         let delay = if self.options.extend {
             left.min(renewal)

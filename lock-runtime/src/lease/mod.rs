@@ -95,7 +95,7 @@ impl Lease {
     /// Returns a [`ReleaseError`] if a quorum did not confirm the release.
     #[doc(alias = "unlock")]
     pub async fn release(self) -> Result<(), ReleaseError> {
-        self.release_and_confirm(false).await
+        self.release_and_confirm(self.0.left().err(), false).await
     }
 
     /// Returns whether the lock has been lost, in which case another caller may hold it. A lost lease never recovers.
@@ -297,11 +297,12 @@ impl Lease {
     /// replace the function's result. A lost lock is released without waiting for confirmation, unless its job
     /// succeeded.
     pub(crate) async fn finish(&self) {
-        if let Err(End::Lost(_)) = self.0.left()
+        let end = self.0.left().err();
+        if let Some(End::Lost(_)) = end
             && !self.0.job_has_succeeded()
         {
             drop(self.0.release());
-        } else if let Err(error) = self.release_and_confirm(true).await {
+        } else if let Err(error) = self.release_and_confirm(end, true).await {
             let name = self.0.options.name;
             let error = Redacted(&error);
             if self.0.job_has_succeeded() {
@@ -318,8 +319,13 @@ impl Lease {
         }
     }
 
-    async fn release_and_confirm(&self, may_return_early: bool) -> Result<(), ReleaseError> {
-        let is_expired = self.0.left() == Err(End::Lost(Loss::Expired));
+    /// `end` says how the lease has ended, if it did so before this release.
+    async fn release_and_confirm(
+        &self,
+        end: Option<End>,
+        may_return_early: bool,
+    ) -> Result<(), ReleaseError> {
+        let is_expired = end == Some(End::Lost(Loss::Expired));
         let mut result = Ok(());
         for release in self.0.release() {
             if may_return_early && release.is_in_background() {

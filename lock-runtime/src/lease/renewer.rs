@@ -193,7 +193,7 @@ impl Renewer {
                 continue;
             };
             let lease = Arc::clone(lease);
-            if let Some(end) = lease.next_check(Duration::MAX) {
+            if let Some(end) = lease.next_check(lease.quorum.runtime.now(), Duration::MAX) {
                 queue.schedule(ticket, end);
             }
             leases.push(lease);
@@ -298,7 +298,7 @@ async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
 
 /// Schedules the lease's next check, or notifies its holder if it has ended.
 fn reschedule(lease: &LeaseInner, delay: Duration) {
-    if let Some(at) = lease.next_check(delay) {
+    if let Some(at) = lease.next_check(lease.quorum.runtime.now(), delay) {
         return lease.renewer.queue().schedule(lease.ticket, at);
     }
     lease.notify_if_ended();

@@ -71,7 +71,7 @@ impl Fixture {
 fn record_lease(turn: &Turn, left: Duration) {
     let now = time::now().into_std();
     let lease = Arc::new(Expiry::new(now, now + left, None));
-    turn.record_lease(&lease, &busy(left));
+    turn.record_lease(&lease, now);
 }
 
 fn busy(left: Duration) -> LockError {

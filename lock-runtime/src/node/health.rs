@@ -53,7 +53,7 @@ impl RoundTrips {
         // Overlapping requests count as one sample, because one stall delays them all.
         if samples.sampled_at.is_none_or(|at| at <= sent) {
             let now = Instant::now();
-            samples.durations.rotate_right(1);
+            samples.durations.copy_within(..SAMPLES - 1, 1);
             samples.durations[0] = now.saturating_duration_since(sent);
             samples.sampled_at = Some(now);
         }

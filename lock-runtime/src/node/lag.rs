@@ -54,6 +54,11 @@ impl Lag {
         self.baseline.saturating_add(allowed.max(LATENCY_NOISE))
     }
 
+    /// Whether the server has answered all requests that are older than the target.
+    pub(crate) fn is_within_target(&self, now: Instant, node_timeout: Duration) -> bool {
+        self.oldest.is_none() || self.age(now) <= self.target(node_timeout)
+    }
+
     /// How long the oldest request has been waiting for its response.
     pub(crate) fn age(&self, now: Instant) -> Duration {
         let oldest = self.oldest.unwrap_or(now);
@@ -102,7 +107,7 @@ impl LagMeter {
         let Some(sent) = state.sent.pop_front() else {
             return;
         };
-        if state.sent.is_empty() {
+        if state.sent.is_empty() && state.sent.capacity() > IDLE_CAPACITY {
             state.sent.shrink_to(IDLE_CAPACITY);
         }
         let took = now.saturating_duration_since(sent);

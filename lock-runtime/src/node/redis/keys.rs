@@ -27,6 +27,9 @@ pub(crate) const RERUNS_LOCK: &str = "lock-runtime:reruns-lock";
 
 const FENCE: &str = ":fence";
 
+/// How all other suffixes begin.
+const SUFFIX_START: &str = ":lock-";
+
 const WAITING: &str = ":lock-waits";
 
 const RECORD: &str = ":lock-record";
@@ -45,6 +48,8 @@ pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
         Some("the lock nodes use it themselves; use another key")
     } else if key == PROBE {
         Some("`check` uses it to test permissions; use another key")
+    } else if !key.contains(FENCE) && !key.contains(SUFFIX_START) {
+        None
     } else if is(FENCE) {
         Some("it stores the fencing tokens of another lock; use another key")
     } else if key.ends_with(WAITING) && is(WAITING) {
@@ -304,7 +309,9 @@ mod tests {
             "ключ",
             "",
         ] {
-            assert!(reserved(&record(lock), "").is_some(), "{lock}");
+            for key in [record(lock), result(lock), mark(lock)] {
+                assert!(reserved(&key, "").is_some(), "{key}");
+            }
             let fence = fence(lock);
             assert_eq!(slot(&fence), slot(lock), "{lock} {fence}");
             assert!(reserved(&fence, "").is_some(), "{fence}");

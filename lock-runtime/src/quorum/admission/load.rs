@@ -43,7 +43,7 @@ impl Load {
 
     /// Whether no majority has answered all requests that are older than its target.
     pub(super) fn is_behind(&self) -> bool {
-        !self.has_majority(|lag| lag.age(self.now) <= lag.target(self.node_timeout))
+        !self.has_majority(|lag| lag.is_within_target(self.now, self.node_timeout))
     }
 
     /// Whether no majority has answered all requests that have timed out.

@@ -119,7 +119,7 @@ impl Quorum {
     fn timeout_error(&self, request: &AcquireRequest, shard: ShardId) -> LockError {
         let now = self.runtime.now();
         let failure = |node: &Arc<dyn Node>| {
-            let is_in_time = |lag: Lag| lag.age(now) <= lag.target(self.node_timeout);
+            let is_in_time = |lag: Lag| lag.is_within_target(now, self.node_timeout);
             let is_behind = !node.lag(shard).is_some_and(is_in_time);
             let timeout = || is_behind.then(|| self.deadline().missed());
             node.known_failure(shard).or_else(timeout).map(Err)

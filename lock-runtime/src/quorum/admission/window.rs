@@ -123,7 +123,7 @@ impl Window {
         if has_waiters || load.is_outage() {
             self.needed_at = load.now;
         }
-        if is_forgotten(self.queued_at, load) {
+        if self.episodes > 0 && is_forgotten(self.queued_at, load) {
             self.episodes = 0;
         }
         if self.is_reduced() && is_forgotten(self.needed_at, load) {

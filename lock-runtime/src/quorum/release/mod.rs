@@ -242,15 +242,18 @@ impl Quorum {
 
 impl Releasing {
     fn request(&self, is_retry: bool) -> Arc<NodeCommand> {
-        let now = self.quorum.runtime.now();
+        let now = || self.quorum.runtime.now();
         let keep = self
             .keep_until
-            .and_then(|until| until.checked_duration_since(now));
+            .and_then(|until| until.checked_duration_since(now()));
         let action = Action::Release {
             keep: keep.filter(|left| !left.is_zero()),
             was_held: self.was_granted,
             is_retry,
-            record: self.success.as_ref().and_then(|success| success.kept(now)),
+            record: self
+                .success
+                .as_ref()
+                .and_then(|success| success.kept(now())),
         };
         NodeCommand::new(&self.owner, action, self.quorum.deadline())
     }

@@ -4,6 +4,7 @@
 //! size, and a new entry evicts the one in its slot.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -18,11 +19,18 @@ const MAX_AGE: Duration = Duration::from_secs(300);
 const MAX_LOCKS: u16 = 4096;
 
 /// The table of reported waiters. It is allocated with the manager, because the first report can arrive at any time.
-pub(crate) struct OtherProcesses(Box<[Entry]>);
+pub(crate) struct OtherProcesses {
+    entries: Box<[Entry]>,
+    /// Whether any waiter was ever reported. Until then, a call does not need to hash its key.
+    has_reports: AtomicBool,
+}
 
 impl Default for OtherProcesses {
     fn default() -> Self {
-        Self((0..MAX_LOCKS).map(|_| Entry::default()).collect())
+        Self {
+            entries: (0..MAX_LOCKS).map(|_| Entry::default()).collect(),
+            has_reports: AtomicBool::new(false),
+        }
     }
 }
 
@@ -45,6 +53,9 @@ impl OtherProcesses {
     /// Records whether `node` reported other waiting processes. Waiters register on a single node, so only the node
     /// that reported them can report that they are gone.
     pub(in crate::quorum) fn record(&self, key: &LockKey, node: usize, others_wait: bool) {
+        if others_wait {
+            self.has_reports.store(true, Ordering::Relaxed);
+        }
         let Some((key, mut slot)) = self.slot(key) else {
             return;
         };
@@ -64,8 +75,11 @@ impl OtherProcesses {
     }
 
     fn slot(&self, key: &LockKey) -> Option<(u64, MutexGuard<'_, Option<Reported>>)> {
+        if !self.has_reports.load(Ordering::Relaxed) {
+            return None;
+        }
         let key = key.digest();
-        let slot = &self.0[usize::try_from(key % u64::from(MAX_LOCKS)).ok()?];
+        let slot = &self.entries[usize::try_from(key % u64::from(MAX_LOCKS)).ok()?];
         Some((key, slot.locked()))
     }
 }

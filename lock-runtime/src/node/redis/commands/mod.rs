@@ -320,9 +320,9 @@ fn command(name: &str) -> Packed {
 
 /// Rounds up to whole milliseconds, and to at least 1 because Redis rejects a TTL of 0.
 pub(super) fn whole_millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros().div_ceil(1000))
-        .unwrap_or(u64::MAX)
-        .max(1)
+    let fraction = u64::from(duration.subsec_micros().div_ceil(1000));
+    let millis = duration.as_secs().saturating_mul(1000);
+    millis.saturating_add(fraction).max(1)
 }
 
 #[cfg(test)]
@@ -364,6 +364,7 @@ mod tests {
         assert_eq!(whole_millis(Duration::from_nanos(1)), 1);
         assert_eq!(whole_millis(Duration::from_micros(1_001)), 2);
         assert_eq!(whole_millis(Duration::from_millis(500)), 500);
+        assert_eq!(whole_millis(Duration::from_micros(1_999_001)), 2_000);
         assert_eq!(whole_millis(Duration::MAX), u64::MAX);
     }
 }

@@ -37,18 +37,16 @@ impl Drivers {
         let (sender, mut added) = mpsc::unbounded_channel();
         let mut running = FuturesUnordered::<Work>::new();
         let run = poll_fn(move |context| {
-            let is_open = loop {
-                match added.poll_recv(context) {
-                    Poll::Ready(Some(Added::Connection(work))) => running.push(work),
-                    Poll::Ready(Some(Added::Task(work))) => drop(tokio::spawn(work)),
-                    Poll::Ready(None) => break false,
-                    Poll::Pending => break true,
-                }
-            };
+            // The connections come first, because callers are waiting for their responses.
+            while running.poll_next_unpin(context) == Poll::Ready(Some(())) {}
             loop {
-                match running.poll_next_unpin(context) {
-                    Poll::Ready(Some(())) => {}
-                    Poll::Ready(None) if !is_open => return Poll::Ready(()),
+                match added.poll_recv(context) {
+                    Poll::Ready(Some(Added::Connection(work))) => {
+                        running.push(work);
+                        context.waker().wake_by_ref();
+                    }
+                    Poll::Ready(Some(Added::Task(work))) => drop(tokio::spawn(work)),
+                    Poll::Ready(None) if running.is_empty() => return Poll::Ready(()),
                     Poll::Ready(None) | Poll::Pending => return Poll::Pending,
                 }
             }

@@ -225,6 +225,7 @@ impl Connection {
                 .fetch_add(result_bytes, Ordering::Relaxed);
         }
         let mut needs_task = outbox.bytes.is_empty();
+        let sent = now();
         if request.is_asking {
             outbox.bytes.extend(b"*1\r\n$6\r\nASKING\r\n");
             let asking = Caller::Discard {
@@ -232,16 +233,17 @@ impl Connection {
                 result_bytes: 0,
                 release: None,
             };
-            self.0.add_caller(&mut outbox, asking);
+            self.0.add_caller(&mut outbox, asking, sent);
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
         outbox.bytes.extend_from_slice(command);
-        self.0
-            .add_caller(&mut outbox, Caller::Lock(server, request));
         if before == 0 && needs_task && !outbox.expects_burst && outbox.write() {
             needs_task = !outbox.has_timer;
         }
+        // This can follow the write, because the task locks the outbox before it handles the response.
+        self.0
+            .add_caller(&mut outbox, Caller::Lock(server, request), sent);
         drop(outbox);
         if needs_task {
             self.0.driver.wake();
@@ -279,7 +281,7 @@ impl Connection {
             let is_idle = outbox.bytes.is_empty();
             outbox.bytes.extend(packed);
             self.0
-                .add_caller(&mut outbox, Caller::Commands(sender, count));
+                .add_caller(&mut outbox, Caller::Commands(sender, count), now());
             drop(outbox);
             if is_idle {
                 self.0.driver.wake();
@@ -316,6 +318,11 @@ pub(super) fn failure(error: &RedisError) -> NodeError {
     } else {
         NodeError::unreachable(text(error))
     }
+}
+
+/// Bypasses tokio's clock, which may differ between the caller's runtime and the manager's.
+fn now() -> std::time::Instant {
+    std::time::Instant::now()
 }
 
 fn closed() -> RedisError {
@@ -355,9 +362,8 @@ impl Shared {
         self.outbox.locked()
     }
 
-    fn add_caller(&self, outbox: &mut Outbox, caller: Caller) {
-        // Bypass tokio's clock, which may differ between the caller's runtime and the manager's.
-        self.lag.record_request(std::time::Instant::now());
+    fn add_caller(&self, outbox: &mut Outbox, caller: Caller, sent: std::time::Instant) {
+        self.lag.record_request(sent);
         outbox.callers.push_back(caller);
     }
 
@@ -382,8 +388,7 @@ impl Outbox {
         };
         let written = socket.write(&self.bytes).unwrap_or(0);
         self.bytes.drain(..written);
-        // Bypass tokio's clock, which may differ between the caller's runtime and the manager's.
-        self.written_at = Some(std::time::Instant::now().into());
+        self.written_at = Some(now().into());
         self.bytes.is_empty()
     }
 }
