@@ -18,7 +18,8 @@ use crate::util::mutex::Locked;
 const QUEUEING_SHARE_DIVISOR: u32 = 3;
 
 /// After this many successive round trips that were slow but in time, the fastest of them becomes the baseline. Each of
-/// them has reduced the load, so the cause is the network and not a queue.
+/// them has reduced the attempts, so the likely cause is the network. If it was a run of large batches of renewals
+/// instead, the next fast round trip restores the baseline.
 const ROUND_TRIPS_FOR_NEW_BASELINE: u32 = 8;
 
 /// How many send times a meter keeps room for after a burst.
@@ -56,7 +57,9 @@ impl Lag {
 
     /// Whether the server has answered all requests that are older than the target.
     pub(crate) fn is_within_target(&self, now: Instant, node_timeout: Duration) -> bool {
-        self.oldest.is_none() || self.age(now) <= self.target(node_timeout)
+        // No target is below the noise, so a healthy server needs no division.
+        let age = self.age(now);
+        age <= LATENCY_NOISE || age <= self.target(node_timeout)
     }
 
     /// How long the oldest request has been waiting for its response.
@@ -66,7 +69,8 @@ impl Lag {
     }
 }
 
-/// Times the requests of one connection, whose responses arrive in order.
+/// Times the requests of one connection, whose responses arrive in order. A Redis connection records the commands that
+/// it writes together as one request, so that a burst needs only two clock reads.
 #[derive(Debug, Default)]
 pub(crate) struct LagMeter(Mutex<State>);
 

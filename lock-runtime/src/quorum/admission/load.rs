@@ -76,6 +76,7 @@ impl Load {
     }
 
     fn has_majority(&self, holds: impl Fn(&Lag) -> bool) -> bool {
-        self.lags.iter().filter(|lag| holds(lag)).count() >= self.majority
+        let mut matching = self.lags.iter().filter(|lag| holds(lag));
+        matching.nth(self.majority - 1).is_some()
     }
 }

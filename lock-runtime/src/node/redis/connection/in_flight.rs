@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 use redis::{ErrorKind, RedisError, RedisResult, Value};
 use tokio::time::Instant;
 
-use super::{Caller, Outbox, Shared};
+use super::{Caller, Outbox, Pending, Shared};
 use crate::node::Action;
 
 pub(super) struct InFlight {
     shared: Arc<Shared>,
     /// The callers awaiting a response, in the order of their commands.
-    callers: VecDeque<Caller>,
+    callers: VecDeque<Pending>,
     /// The number of callers at the front that need no further deadline check, because they have no deadline or have
     /// already timed out.
     checked: usize,
@@ -59,7 +59,7 @@ impl InFlight {
         if self
             .callers
             .front()
-            .is_some_and(|caller| self.answers.len() + 1 < caller.answers())
+            .is_some_and(|first| self.answers.len() + 1 < first.caller.answers())
         {
             self.answers.push(value);
             return Ok(());
@@ -70,11 +70,14 @@ impl InFlight {
             self.shared.has_overdue.store(false, Ordering::Relaxed);
         }
         self.overdue = self.overdue.saturating_sub(1);
-        self.shared.lag.record_response(std::time::Instant::now());
-        let caller = self.callers.pop_front();
-        self.shared
-            .in_flight
-            .store(self.callers.len(), Ordering::Release);
+        let caller = self.callers.pop_front().map(|first| first.caller);
+        // A batch is answered only after it was written, and by then the task has taken all of its callers.
+        if self.callers.front().is_none_or(|next| next.starts_batch) {
+            self.shared.lag.record_response(std::time::Instant::now());
+            self.shared
+                .in_flight
+                .store(self.callers.len(), Ordering::Release);
+        }
         if let Some(result_bytes @ 1..) = caller.as_ref().map(Caller::result_bytes) {
             self.shared
                 .result_bytes
@@ -106,7 +109,7 @@ impl InFlight {
     /// Fails the lock requests that have missed their deadline, and returns the next deadline. All requests have the
     /// same timeout, so deadlines are checked in queue order.
     pub(super) fn fail_overdue(&mut self, now: Instant) -> Option<Instant> {
-        while let Some(caller) = self.callers.get_mut(self.checked) {
+        while let Some(Pending { caller, .. }) = self.callers.get_mut(self.checked) {
             if let Caller::Lock(_, queued) = caller {
                 let deadline = queued.request.deadline;
                 if deadline.at() > now {
@@ -149,8 +152,8 @@ impl InFlight {
         outbox.socket = None;
         let queued = mem::take(&mut outbox.callers);
         drop(outbox);
-        for caller in self.callers.drain(..).chain(queued) {
-            caller.fail(error);
+        for pending in self.callers.drain(..).chain(queued) {
+            pending.caller.fail(error);
         }
     }
 }

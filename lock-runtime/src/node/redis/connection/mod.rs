@@ -124,9 +124,10 @@ struct Shared {
     is_closed: AtomicBool,
     /// Whether a request has timed out, and its response is still outstanding.
     has_overdue: AtomicBool,
-    /// Has one entry for each [`Caller`] that awaits a response.
+    /// Times each [batch](Pending::starts_batch) as one request, from its first command until its last response.
     lag: LagMeter,
-    /// The number of callers that the task has taken from the outbox and that still await a response.
+    /// The number of callers that the task has taken from the outbox and that still await a response. It is updated
+    /// after each batch and at the end of each poll.
     in_flight: AtomicUsize,
     /// An upper bound on the bytes of large stored results that are still outstanding. Once it reaches
     /// [`MAX_PENDING_RESULT_BYTES`], further requests for such results are rejected.
@@ -138,7 +139,7 @@ struct Outbox {
     /// The encoded commands waiting to be written.
     bytes: Vec<u8>,
     /// The callers that the task has not taken yet, in the order of the commands.
-    callers: VecDeque<Caller>,
+    callers: VecDeque<Pending>,
     /// A non-blocking duplicate of the socket, which lets callers write directly.
     socket: Option<TcpStream>,
     /// When a caller last wrote directly to the socket. The task takes this value to measure how long the server has
@@ -151,6 +152,13 @@ struct Outbox {
     expects_burst: bool,
     /// Why the connection was closed.
     closed: Option<RedisError>,
+}
+
+/// A caller that awaits a response.
+struct Pending {
+    caller: Caller,
+    /// Whether this is the first command of a batch: the commands that accumulate in the outbox and are written together.
+    starts_batch: bool,
 }
 
 enum Caller {
@@ -225,25 +233,23 @@ impl Connection {
                 .fetch_add(result_bytes, Ordering::Relaxed);
         }
         let mut needs_task = outbox.bytes.is_empty();
-        let sent = now();
         if request.is_asking {
-            outbox.bytes.extend(b"*1\r\n$6\r\nASKING\r\n");
+            let starts_batch = self.0.add_command(&mut outbox, b"*1\r\n$6\r\nASKING\r\n");
             let asking = Caller::Discard {
                 answers: 1,
                 result_bytes: 0,
                 release: None,
             };
-            self.0.add_caller(&mut outbox, asking, sent);
+            outbox.add_caller(asking, starts_batch);
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
-        outbox.bytes.extend_from_slice(command);
+        let starts_batch = self.0.add_command(&mut outbox, command);
         if before == 0 && needs_task && !outbox.expects_burst && outbox.write() {
             needs_task = !outbox.has_timer;
         }
         // This can follow the write, because the task locks the outbox before it handles the response.
-        self.0
-            .add_caller(&mut outbox, Caller::Lock(server, request), sent);
+        outbox.add_caller(Caller::Lock(server, request), starts_batch);
         drop(outbox);
         if needs_task {
             self.0.driver.wake();
@@ -255,7 +261,7 @@ impl Connection {
         &self,
         command: &Cmd,
     ) -> impl Future<Output = RedisResult<Value>> + Send + use<> {
-        let answers = self.queue(command.get_packed_command(), 1);
+        let answers = self.queue(&command.get_packed_command(), 1);
         async { answers.await?.pop().ok_or_else(closed) }
     }
 
@@ -264,12 +270,12 @@ impl Connection {
         &self,
         commands: &Pipeline,
     ) -> impl Future<Output = RedisResult<Vec<Value>>> + Send + use<> {
-        self.queue(commands.get_packed_pipeline(), commands.len())
+        self.queue(&commands.get_packed_pipeline(), commands.len())
     }
 
     fn queue(
         &self,
-        packed: Vec<u8>,
+        packed: &[u8],
         count: usize,
     ) -> impl Future<Output = RedisResult<Vec<Value>>> + Send + use<> {
         let (sender, answers) = oneshot::channel();
@@ -278,12 +284,10 @@ impl Connection {
             drop(outbox);
             let _ = sender.send(Err(error));
         } else {
-            let is_idle = outbox.bytes.is_empty();
-            outbox.bytes.extend(packed);
-            self.0
-                .add_caller(&mut outbox, Caller::Commands(sender, count), now());
+            let starts_batch = self.0.add_command(&mut outbox, packed);
+            outbox.add_caller(Caller::Commands(sender, count), starts_batch);
             drop(outbox);
-            if is_idle {
+            if starts_batch {
                 self.0.driver.wake();
             }
         }
@@ -362,9 +366,14 @@ impl Shared {
         self.outbox.locked()
     }
 
-    fn add_caller(&self, outbox: &mut Outbox, caller: Caller, sent: std::time::Instant) {
-        self.lag.record_request(sent);
-        outbox.callers.push_back(caller);
+    /// Appends a command to the outbox, and returns whether it starts a batch.
+    fn add_command(&self, outbox: &mut Outbox, command: &[u8]) -> bool {
+        let starts_batch = outbox.bytes.is_empty();
+        if starts_batch {
+            self.lag.record_request(now());
+        }
+        outbox.bytes.extend_from_slice(command);
+        starts_batch
     }
 
     fn unanswered(&self, outbox: &Outbox) -> usize {
@@ -373,6 +382,13 @@ impl Shared {
 }
 
 impl Outbox {
+    fn add_caller(&mut self, caller: Caller, starts_batch: bool) {
+        self.callers.push_back(Pending {
+            caller,
+            starts_batch,
+        });
+    }
+
     /// Returns an error if the connection is closed or its backlog has reached the given limits.
     fn admission_error(&self, limits: Limits, unanswered: usize) -> Option<RedisError> {
         let is_full = unanswered >= limits.commands || self.bytes.len() >= limits.bytes;
