@@ -2,17 +2,18 @@
 -- Returns 0 if not, 1 if it is released, and 2 if other processes wait for it.
 -- KEYS[1] lock, ARGV[1] owner token, ARGV[2] milliseconds for which the lock stays (0 or nothing for none),
 -- KEYS[2] or ARGV[3] the list of waiters, or nothing
-local owner = redis.call('GET', KEYS[1])
-if owner ~= ARGV[1] then
-  return owner == 'forced:' .. ARGV[1] and redis.call('DEL', KEYS[1]) or 0
+local lock_key, caller, keep = KEYS[1], ARGV[1], ARGV[2]
+local owner = redis.call('GET', lock_key)
+if owner ~= caller then
+  return owner == 'forced:' .. caller and redis.call('DEL', lock_key) or 0
 end
-if ARGV[2] and ARGV[2] ~= '0' then
-  return redis.call('PEXPIRE', KEYS[1], ARGV[2])
+if keep and keep ~= '0' then
+  return redis.call('PEXPIRE', lock_key, keep)
 end
 local waiters_key = KEYS[2] or ARGV[3]
-local deleted = waiters_key and redis.pcall('DEL', KEYS[1], waiters_key)
-if type(deleted) == 'number' then
+local deleted = waiters_key and redis.pcall('DEL', lock_key, waiters_key)
+if deleted == 1 or deleted == 2 then
   return deleted
 end
 -- The user may lack the permission for the waiters key. In a Cluster, it may have moved to another server.
-return redis.call('DEL', KEYS[1])
+return redis.call('DEL', lock_key)
