@@ -23,6 +23,7 @@
 //! Except in a new deployment, the voting record also holds the `max_ttl` that was waited out. A client with a larger
 //! `max_ttl` waits longer.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub(super) struct RestartGuard {
     /// Whether the server was promoted and had no first-seen record for this incarnation at the handshake.
     lacks_first_seen: bool,
     state: Mutex<State>,
+    /// Set once `state` was seen as `Votes`, which it never leaves. Requests then do not have to lock it.
+    has_voted: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -167,6 +170,7 @@ impl RestartGuard {
                 },
                 None => State::Votes(Reason::Waited(max_ttl.as_millis())),
             }),
+            has_voted: AtomicBool::new(false),
         };
         guard.update(&stored.vote);
         guard
@@ -174,10 +178,13 @@ impl RestartGuard {
 
     /// Fails with [`NodeError::Abstains`] if the vote does not count.
     pub(super) fn votes(&self) -> Result<(), NodeError> {
-        match self.voting_state() {
-            VotingState::Votes => Ok(()),
-            VotingState::Abstains { remaining, .. } => Err(NodeError::Abstains(remaining)),
+        if !self.has_voted.load(Ordering::Relaxed) {
+            if let VotingState::Abstains { remaining, .. } = self.voting_state() {
+                return Err(NodeError::Abstains(remaining));
+            }
+            self.has_voted.store(true, Ordering::Relaxed);
         }
+        Ok(())
     }
 
     pub(super) fn voting_state(&self) -> VotingState {

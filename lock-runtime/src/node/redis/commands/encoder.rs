@@ -64,6 +64,7 @@ impl Packed {
     }
 
     /// Appends the concatenation of `parts` as one argument.
+    #[inline]
     fn join(&mut self, parts: &[&[u8]]) {
         self.count += 1;
         if self.count == 10 {
