@@ -32,11 +32,15 @@ impl Process {
     pub(crate) async fn work(self, work: Work, end: Instant) -> Result<Vec<Duration>, Error> {
         let mut times = Vec::new();
         while Instant::now() < end {
-            let began = Instant::now();
-            self.call(work).await?;
-            times.push(began.elapsed());
+            times.push(self.time(work).await?);
         }
         Ok(times)
+    }
+
+    pub(crate) async fn time(&self, work: Work) -> Result<Duration, Error> {
+        let began = Instant::now();
+        self.call(work).await?;
+        Ok(began.elapsed())
     }
 
     async fn call(&self, work: Work) -> Result<(), Error> {

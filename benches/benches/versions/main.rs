@@ -86,21 +86,31 @@ impl Versions {
     async fn print_row(&mut self, name: &str, call: Call) -> Result<(), Error> {
         // The first round opens connections and prepares statements.
         self.round(call).await?;
-        let (mut all, mut ratios) = (Times::default(), Vec::new());
+        let mut rounds = Vec::new();
         for _ in 0..ROUNDS {
-            let [old, new] = self.round(call).await?;
-            all[0].extend(&old);
-            all[1].extend(&new);
-            ratios.push(ratio(&old, &new));
+            rounds.push(self.round(call).await?);
         }
-        ratios.sort_by(f64::total_cmp);
-        let (ratio, lowest, highest) = (ratio(&all[0], &all[1]), ratios[0], ratios[ROUNDS - 1]);
-        let [old, new] = all.map(median_micros);
-        println!(
-            "| {name} | {old:.0} µs | {new:.0} µs | {ratio:.3} | {lowest:.3} to {highest:.3} |"
-        );
+        print_rounds(name, &rounds);
         Ok(())
     }
+}
+
+fn print_header(rounds: usize) {
+    println!("\n| median call | the commit | this version | ratio | in {rounds} rounds |");
+    println!("|---|---|---|---|---|");
+}
+
+fn print_rounds(name: &str, rounds: &[Times]) {
+    let (mut all, mut ratios) = (Times::default(), Vec::new());
+    for [old, new] in rounds {
+        all[0].extend(old);
+        all[1].extend(new);
+        ratios.push(ratio(old, new));
+    }
+    ratios.sort_by(f64::total_cmp);
+    let (ratio, lowest, highest) = (ratio(&all[0], &all[1]), ratios[0], ratios[rounds.len() - 1]);
+    let [old, new] = all.map(median_micros);
+    println!("| {name} | {old:.0} µs | {new:.0} µs | {ratio:.3} | {lowest:.3} to {highest:.3} |");
 }
 
 /// The median ratio of calls from neighboring turns. It varies less than a ratio of two medians if the machine changes its speed.
@@ -123,8 +133,7 @@ async fn measure() -> Result<(), Error> {
         old::calls::Version::connect("old", &redis.url(), &postgres.url()).await?,
         new::calls::Version::connect("new", &redis.url(), &postgres.url()).await?,
     );
-    println!("| median call | the commit | this version | ratio | in {ROUNDS} rounds |");
-    println!("|---|---|---|---|---|");
+    print_header(ROUNDS);
     versions.print_row("plain", Call::Plain).await?;
     versions.print_row("job with `tick`", Call::Job).await?;
     for fsync in ["on", "off"] {

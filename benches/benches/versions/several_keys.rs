@@ -3,12 +3,16 @@
 use std::time::{Duration, Instant};
 
 use lock_tests::{Fleet, Postgres};
-use sqlx::postgres::PgPoolOptions;
+use sqlx::postgres::{PgPool, PgPoolOptions};
 
 use crate::distance::{delayed, delayed_postgres};
-use crate::{Error, median_micros, new, old};
+use crate::{Error, Times, new, old, print_header, print_rounds};
 
 const LATE: Duration = Duration::from_micros(500);
+
+const ROUNDS: usize = 32;
+const TURNS_IN_A_ROUND: usize = 8;
+const CALLS_IN_A_TURN: usize = 5;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Work {
@@ -21,25 +25,44 @@ pub(crate) enum Work {
     },
 }
 
-/// Four processes of each version. Each has its own manager and its own connections.
-struct Site(Vec<(old::keys::Process, new::keys::Process)>);
+/// A process of each version. Each has its own manager and its own connections.
+type Processes = (old::keys::Process, new::keys::Process);
+
+/// The servers, and four processes of each version.
+struct Site {
+    nodes: Vec<String>,
+    db: PgPool,
+    processes: Vec<Processes>,
+}
 
 impl Site {
     async fn connect(fleet: &Fleet, postgres: &Postgres) -> Result<Self, Error> {
         let nodes = fleet.servers().iter().map(|it| delayed(it.address(), LATE));
-        let (nodes, mut processes): (Vec<_>, _) = (nodes.collect(), Vec::new());
         let database = delayed_postgres(postgres.socket(), LATE);
         let db = PgPoolOptions::new()
             .max_connections(10)
             .connect(&database)
             .await?;
-        for _ in 0..4 {
-            processes.push((
-                old::keys::Process::connect("old:", &nodes, db.clone()).await,
-                new::keys::Process::connect("new:", &nodes, db.clone()).await,
-            ));
+        let mut site = Self {
+            nodes: nodes.collect(),
+            db,
+            processes: Vec::new(),
+        };
+        for first in [0, 1, 0, 1] {
+            site.processes.push(site.start_processes(first).await);
         }
-        Ok(Self(processes))
+        Ok(site)
+    }
+
+    /// `first` is the side that connects first.
+    async fn start_processes(&self, first: usize) -> Processes {
+        let old = old::keys::Process::connect("old:", &self.nodes, self.db.clone());
+        let new = new::keys::Process::connect("new:", &self.nodes, self.db.clone());
+        if first == 0 {
+            return (old.await, new.await);
+        }
+        let new = new.await;
+        (old.await, new)
     }
 
     /// The times of the calls of each version, in turns of this length. So many processes have so many tasks each.
@@ -52,7 +75,11 @@ impl Site {
         let mut times = [Vec::new(), Vec::new()];
         for side in [0, 1, 1, 0].repeat(5) {
             let (end, mut running) = (Instant::now() + Duration::from_millis(millis), Vec::new());
-            for (old, new) in self.0[..processes].iter().cycle().take(processes * tasks) {
+            for (old, new) in self.processes[..processes]
+                .iter()
+                .cycle()
+                .take(processes * tasks)
+            {
                 running.push(match side {
                     0 => tokio::spawn(old.clone().work(work, end)),
                     _ => tokio::spawn(new.clone().work(work, end)),
@@ -65,21 +92,23 @@ impl Site {
         Ok(times)
     }
 
-    async fn print_keys(&self, servers: usize) -> Result<(), Error> {
-        let one = self
-            .times(Work::Keys(1), [1, 1], 100)
-            .await?
-            .map(median_micros);
-        for keys in [2, 10, 100] {
-            let [old, new] = self
-                .times(Work::Keys(keys), [1, 1], 100)
-                .await?
-                .map(median_micros);
-            let (old, new) = (old / one[0], new / one[1]);
-            println!(
-                "| {servers} servers: time of {keys} keys, to that of one | {old:.2} | {new:.2} |"
-            );
+    /// Each round starts new processes, because two managers of the same version can differ by several percent.
+    async fn print_free_keys(&self) -> Result<(), Error> {
+        print_header(ROUNDS);
+        for keys in [1, 2, 10, 100] {
+            let mut rounds = Vec::new();
+            for first in [0, 1].into_iter().cycle().take(ROUNDS) {
+                let processes = self.start_processes(first).await;
+                rounds.push(round(&processes, Work::Keys(keys), first).await?);
+            }
+            let name = format!("servers: {}, keys: {keys}", self.nodes.len());
+            print_rounds(&name, &rounds);
         }
+        Ok(())
+    }
+
+    async fn print_pairs(&self) -> Result<(), Error> {
+        let servers = self.nodes.len();
         let pairs = self.times(Work::Pairs, [4, 1], 1000).await?;
         let [old, new] = pairs.each_ref().map(|times| times.len() / 10);
         println!("| {servers} servers: pairs per second, in four processes | {old} | {new} |");
@@ -118,13 +147,29 @@ impl Site {
     }
 }
 
+/// The versions take turns, beginning with the side `first`. The first turn of each is a warm-up.
+async fn round((old, new): &Processes, work: Work, first: usize) -> Result<Times, Error> {
+    let mut times = Times::default();
+    let sides = [first, 1 - first, 1 - first, first];
+    for side in sides.into_iter().cycle().take(2 * (1 + TURNS_IN_A_ROUND)) {
+        for _ in 0..CALLS_IN_A_TURN {
+            times[side].push(match side {
+                0 => old.time(work).await?,
+                _ => new.time(work).await?,
+            });
+        }
+    }
+    Ok(times.map(|mut times| times.split_off(CALLS_IN_A_TURN)))
+}
+
 pub(crate) async fn measure(postgres: &Postgres) -> Result<(), Error> {
     postgres.query("CREATE TABLE accounts (id bigint PRIMARY KEY, cents bigint); INSERT INTO accounts SELECT generate_series(0, 999), 0");
-    println!("\n| several keys | the commit | this version |\n|---|---|---|");
     for servers in [1, 5] {
         let fleet = Fleet::start(servers);
         let site = Site::connect(&fleet, postgres).await?;
-        site.print_keys(servers).await?;
+        site.print_free_keys().await?;
+        println!("\n| several keys | the commit | this version |\n|---|---|---|");
+        site.print_pairs().await?;
         if servers == 1 {
             site.print_debits().await?;
         }
