@@ -20,7 +20,7 @@ use super::scenario::{FAULTS_END, Scenario};
 use super::server::{AnswerResult, ServerRequest, Subscription};
 use crate::node::watch::Watches;
 
-pub(super) use service::{CAPACITY, LimitedRate};
+pub(super) use service::{CAPACITY, LimitedRate, Slowdown};
 
 /// The state shared by all parts of a simulated world.
 #[derive(Debug)]
@@ -486,7 +486,7 @@ impl Network {
     fn plan_delivery(&mut self, client: usize, node: usize, now: u64) -> Delivery {
         let fault = self.connection_fault(now);
         let delay = self.delay(now);
-        let answer_delay = self.delay(now) - 1;
+        let answer_delay = self.delay(now) - 1 + self.slowdown(now);
         let until_closed = self.rng.between(1, 20);
         let extra_delay = self.rng.between(1, 300);
 

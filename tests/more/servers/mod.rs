@@ -4,6 +4,7 @@ mod certificates;
 mod client_urls;
 mod cluster;
 mod connections;
+mod late_renewals;
 mod managed;
 mod promotion;
 mod replicas;

@@ -10,7 +10,7 @@ const CONCURRENT_CALLS: usize = 2_000;
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A primary and its replicas, which are up to date.
-async fn start(replicas: usize) -> (RedisServer, Vec<RedisServer>) {
+pub(super) async fn start(replicas: usize) -> (RedisServer, Vec<RedisServer>) {
     let options = || RedisServer::options().argument("--repl-diskless-sync-delay", "0");
     let primary = options().start();
     let replicas = RedisServer::start_all((0..replicas).map(|_| options().replica_of(&primary)));
@@ -238,4 +238,22 @@ async fn a_manager_without_enough_replicas_is_not_ready() {
     .await;
     replicas[0].restart(Disk::Lose).await;
     ready(&locks).await;
+}
+
+#[tokio::test]
+async fn a_missing_replica_is_not_reported_as_an_overload() {
+    let primary = RedisServer::start();
+    let node = NodeSpec::from(primary.url()).replicas(1);
+    let locks = LockManager::builder().node(node).build().unwrap();
+    eventually_async(DEADLINE, "the error names the replica", || async {
+        let message = acquire_error(&locks, "k", false).await.to_string();
+        message.contains("0 of 1 required replicas")
+    })
+    .await;
+    let calls = (0..300).map(async |number| {
+        tokio::time::sleep(Duration::from_millis(20) * number).await;
+        let error = acquire_error(&locks, &format!("k:{number}"), false).await;
+        assert!(!error.to_string().contains("overloaded"), "{error}");
+    });
+    futures_util::future::join_all(calls).await;
 }

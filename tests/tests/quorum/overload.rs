@@ -1,6 +1,6 @@
 //! A server that is behind gets no requests that would only lengthen its queue.
 
-use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually_async, ready};
+use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, eventually_async, ready};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,6 +51,33 @@ async fn a_repeated_handshake_gets_more_time() {
     eventually_async(DEADLINE * 2, "the manager is connected", || async {
         locks.lock("k").acquire().await.unwrap_err();
         server.command_stats().contains_key("set")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_extra_time_ends_with_the_handshake() {
+    let fleet = Fleet::start(1).behind_proxies();
+    fleet.bootstrap().await;
+    let proxy = &fleet.proxies()[0];
+    proxy.set(Mode::Blackhole);
+    let before = proxy.connections();
+    let builder = fleet.builder().node_timeout(Duration::from_secs(1));
+    let locks = builder.build().unwrap();
+    eventually(DEADLINE, "the handshake is repeated", || {
+        proxy.connections() > before + 1
+    })
+    .await;
+    proxy.set(Mode::Pass);
+    ready(&locks).await;
+
+    let before = proxy.connections();
+    proxy.drop_state();
+    locks.lock("k").acquire().await.unwrap_err();
+    // The connection has 4 s left, and would have 8 s with the handshake's extra time.
+    let limit = Duration::from_millis(7500);
+    eventually(limit, "the silent connection is replaced", || {
+        proxy.connections() > before
     })
     .await;
 }

@@ -3,7 +3,7 @@
 //! A request's place in the queue is only known when it arrives, because clients run ahead of each other. Until then,
 //! its response is scheduled as if the server were idle, which keeps the client from running past the real time.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use super::{Event, Network, Request};
 use crate::node::{Action, NodeError};
@@ -24,6 +24,14 @@ const MAX_BACKLOG: u64 = 8_000;
 pub(in crate::simulation) struct LimitedRate {
     /// While all servers are paused, their queues only grow.
     pub(in crate::simulation) pause: Range<u64>,
+    pub(in crate::simulation) slowdown: Option<Slowdown>,
+}
+
+/// A period in which responses are delayed regardless of the load, as by another application or the network.
+#[derive(Clone, Debug)]
+pub(in crate::simulation) struct Slowdown {
+    pub(in crate::simulation) time: Range<u64>,
+    pub(in crate::simulation) delay: RangeInclusive<u64>,
 }
 
 impl LimitedRate {
@@ -43,6 +51,17 @@ impl LimitedRate {
 }
 
 impl Network {
+    /// Returns the random delay that a [`Slowdown`] adds to the response to a request that is sent now.
+    pub(super) fn slowdown(&mut self, now: u64) -> u64 {
+        let rate = self.scenario.limited_rate.as_ref();
+        match rate.and_then(|rate| rate.slowdown.as_ref()) {
+            Some(Slowdown { time, delay }) if time.contains(&now) => {
+                self.rng.between(*delay.start(), *delay.end())
+            }
+            _ => 0,
+        }
+    }
+
     /// Reports a violation and returns `true` if a server is hopelessly behind.
     pub(in crate::simulation) fn has_collapsed(&mut self, now: u64) -> bool {
         let mut servers = self.busy_until.iter();

@@ -17,17 +17,46 @@ use crate::simulation::workload;
 use crate::simulation::world::{self, Task};
 use crate::util::mutex::Locked;
 
-const SEED: u64 = 1;
-const CLIENTS: usize = 10;
 const TTL: u64 = 8_000;
 pub(super) const WAIT: u64 = 2_000;
-const BODY: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Debug)]
+pub(super) struct Fleet {
+    pub(super) seed: u64,
+    pub(super) clients: usize,
+    pub(super) nodes: usize,
+    pub(super) wait: u64,
+    /// How long each call holds its lock.
+    pub(super) body: u64,
+    pub(super) servers: LimitedRate,
+}
+
+impl Default for Fleet {
+    fn default() -> Self {
+        Self {
+            seed: 1,
+            clients: 10,
+            nodes: 3,
+            wait: WAIT,
+            body: 20,
+            servers: LimitedRate::default(),
+        }
+    }
+}
+
+impl Fleet {
+    /// The calls per second that the servers can complete. A renewal costs three quarters of a call without one.
+    pub(super) fn capacity(&self) -> u64 {
+        let renewals = self.body / (TTL / 3);
+        CAPACITY * 4 / (4 + 3 * renewals)
+    }
+}
 
 /// A period with a constant load.
 #[derive(Clone, Debug)]
 pub(super) struct Phase {
     pub(super) time: Range<u64>,
-    /// The offered load, in percent of [`CAPACITY`].
+    /// The offered load, in percent of the [capacity](Fleet::capacity).
     pub(super) load: u64,
 }
 
@@ -42,6 +71,8 @@ pub(super) enum Ending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) began: u64,
+    /// When the body of a successful call started.
+    pub(super) acquired: Option<u64>,
     pub(super) ended: u64,
     pub(super) ending: Ending,
 }
@@ -64,16 +95,22 @@ pub(super) struct Report {
     pub(super) violations: Vec<String>,
 }
 
-/// Runs the phases, with all servers paused during `pause`.
-pub(super) fn run(phases: &[Phase], pause: Range<u64>) -> Report {
+pub(super) fn run(fleet: &Fleet, phases: &[Phase]) -> Report {
     let load_end = phases.last().map_or(0, |phase| phase.time.end);
     // By then, every call has ended, and so have the retries of its release.
-    let end = load_end + WAIT + 2 * TTL;
-    let scenario = Scenario::with_limited_rate(SEED, CLIENTS, LimitedRate { pause }, end);
+    let end = load_end + fleet.wait + fleet.body + 2 * TTL;
+    let scenario = Scenario::with_limited_rate(
+        fleet.seed,
+        fleet.clients,
+        fleet.nodes,
+        fleet.servers.clone(),
+        end,
+    );
     let report = Arc::new(Mutex::new(Report::default()));
     let outcome = world::run_with(scenario, |client, clock, shared| {
         let nodes = workload::nodes(client, clock, shared);
         let member = Member {
+            fleet: fleet.clone(),
             client,
             clock,
             manager: workload::manager(client, clock, shared, nodes, TTL),
@@ -90,6 +127,7 @@ pub(super) fn run(phases: &[Phase], pause: Range<u64>) -> Report {
 
 #[derive(Clone)]
 struct Member {
+    fleet: Fleet,
     client: usize,
     clock: Clock,
     manager: LockManager,
@@ -107,15 +145,17 @@ impl Member {
     }
 
     async fn receive_calls(self, phases: Vec<Phase>) {
-        let mut rng = Rng::new(SEED, 16 + self.client as u64);
+        let mut rng = Rng::new(self.fleet.seed, 16 + self.client as u64);
+        let clients = self.fleet.clients as u64;
+        let body = Duration::from_millis(self.fleet.body);
         for Phase { time, load } in phases {
-            let per_second = CAPACITY * load / 100;
-            for at in time.filter(|_| rng.between(1, 1_000 * CLIENTS as u64) <= per_second) {
+            let per_second = self.fleet.capacity() * load / 100;
+            for at in time.filter(|_| rng.between(1, 1_000 * clients) <= per_second) {
                 sleep_until(self.clock.at(at)).await;
                 let member = self.clone();
                 tokio::spawn(async move {
                     let key = format!("order-{}-{at}", member.client);
-                    let call = member.call(key, async { sleep(BODY).await }).await;
+                    let call = member.call(key, async move { sleep(body).await }).await;
                     member.report.locked().calls.push(call);
                 });
             }
@@ -126,14 +166,22 @@ impl Member {
     async fn call(&self, key: String, body: impl Future<Output = ()> + Send + 'static) -> Call {
         let began = self.clock.now();
         let request = self.manager.lock(key).ttl(Duration::from_millis(TTL));
-        let request = request.wait(Duration::from_millis(WAIT));
-        let ending = match request.run(|_| body).await {
-            Ok(()) => Ending::Succeeded,
+        let request = request.wait(Duration::from_millis(self.fleet.wait));
+        let clock = self.clock;
+        let call = request.run(|_| async move {
+            let acquired = clock.now();
+            body.await;
+            acquired
+        });
+        let result = call.await;
+        let ending = match result {
+            Ok(_) => Ending::Succeeded,
             Err(LockError::NoQuorum { .. }) => Ending::NoQuorum,
             Err(_) => Ending::Other,
         };
         Call {
             began,
+            acquired: result.ok(),
             ended: self.clock.now(),
             ending,
         }

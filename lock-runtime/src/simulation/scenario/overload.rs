@@ -3,14 +3,14 @@
 use super::{Incarnation, LimitedRate, Scenario};
 
 impl Scenario {
-    /// Plans a world with three servers, the default `node_timeout`, and no faults.
+    /// Plans a world with the default `node_timeout` and no faults.
     pub(in crate::simulation) fn with_limited_rate(
         seed: u64,
         clients: usize,
+        nodes: usize,
         rate: LimitedRate,
         end: u64,
     ) -> Self {
-        let nodes = 3;
         let always_up = Incarnation {
             from: 0,
             to: u64::MAX,

@@ -386,3 +386,34 @@ async fn a_shutdown_ends_the_wait_for_a_slot() {
     assert!(matches!(waiting.await, Err(LockError::ShuttingDown { .. })));
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
+
+#[tokio::test]
+async fn a_loop_of_calls_that_never_wait_yields() {
+    for locks in [LockManager::in_memory(), LockManager::unavailable()] {
+        let calls = async {
+            for _ in 0..1000 {
+                drop(locks.lock("k").run(async |_| ()).await);
+            }
+        };
+        assert!(poll!(pin!(calls)).is_pending());
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_nested_call_does_not_queue_behind_new_jobs() {
+    let world = World::new().await;
+    world.change(3, |state| state.distance = millis(10));
+    let outer = world.locks.lock("outer").run(async |_| {
+        sleep(millis(5)).await;
+        let began = Instant::now();
+        world.call("nested").await.expect("free");
+        began.elapsed()
+    });
+    let jobs = (0..2000).map(|number| {
+        let job = world.locks.lock(format!("job:{number}")).every(TTL);
+        job.run(async |_| Ok::<_, ()>(()))
+    });
+    let _jobs: JoinSet<_> = jobs.collect();
+    assert_eq!(outer.await.unwrap(), millis(10));
+}
