@@ -1,13 +1,14 @@
 //! The state of held locks, from their acquisition to their release. The [`Lease`](super::Lease), the renewer and the
 //! guarded function share it.
 
+mod renewal;
+
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
-use futures_util::{StreamExt, stream};
 use tokio::sync::Notify;
 
 use super::inner_jobs::InnerJobs;
@@ -17,15 +18,16 @@ use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket, renewal_delay};
 use super::result::{Chosen, FreshResult};
 use super::turns::TransactionSlot;
-use crate::error::{Listed, NodeVote};
+use crate::error::NodeVote;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Turn, handover};
 use crate::node::{Content, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Marks, Quorum, Release, Renewed, wait_until, window};
-use crate::telemetry::{CALL_LINES, CallMetrics, Loss, RenewalOutcome, report};
+use crate::quorum::{Grant, Marks, Quorum, Release, RenewalRound, wait_until};
+use crate::telemetry::{CALL_LINES, CallMetrics, Loss, report};
 use crate::util::mutex::Locked;
+use crate::util::opaque::Opaque;
 
 #[derive(Debug)]
 pub struct LeaseInner {
@@ -70,6 +72,10 @@ struct State {
     grants: PerKey<(Option<Turn>, Grant)>,
     /// The nodes' votes on the last renewal if it was inconclusive, and otherwise empty.
     failed_renewal: Vec<NodeVote>,
+    /// When the last request was sent that a majority confirmed, for the lock that expires first.
+    confirmed_at: Option<Instant>,
+    /// The renewals that have timed out, and whose votes are still arriving.
+    late_renewals: Vec<Opaque<Vec<RenewalRound>>>,
     result: Option<Box<FreshResult>>,
     /// The slot that lets this call run its transaction under an enclosing lock. It is dropped after the release, so
     /// the next transaction finds this call's lock free.
@@ -86,6 +92,7 @@ impl LeaseInner {
     ) -> Arc<Self> {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
+        let confirmed_at = grants.iter().map(|(_, grant)| grant.sent).min();
         let expiry = Arc::new(if options.redis_is_optional {
             Expiry::sliding(acquired, options.ttl)
         } else {
@@ -115,6 +122,7 @@ impl LeaseInner {
             inner_jobs: InnerJobs::default(),
             state: Mutex::new(State {
                 grants,
+                confirmed_at,
                 ..State::default()
             }),
             is_released: AtomicBool::new(false),
@@ -374,98 +382,6 @@ impl LeaseInner {
             }
         });
         releases.flatten().collect()
-    }
-
-    /// Renews all locks, and returns whether the outcome is conclusive: `true` if the lease was renewed or has ended,
-    /// and `false` if the vote was undecided, for example because too few nodes responded.
-    pub(crate) async fn renew(&self) -> bool {
-        let Ok(left) = self.left_for_renewer() else {
-            return true;
-        };
-        let now = self.quorum.runtime.now();
-        let until = now.checked_add(left).unwrap_or(now);
-        let renewals: Vec<_> = {
-            let state = self.state();
-            let grants = state.grants.iter();
-            grants.map(|(_, grant)| grant.renewal()).collect()
-        };
-        let renewals = renewals.into_iter().map(|mut renewal| {
-            renewal.is_optional = self.options.redis_is_optional;
-            renewal.run(until)
-        });
-        let renewals = stream::iter(renewals).buffer_unordered(self.max_concurrent_renewals());
-        let renewed = renewals.collect().await;
-        if self.expiry.end() == Some(End::Released) {
-            return true;
-        }
-        let is_conclusive = self.record_renewal(renewed);
-        self.notify_if_ended();
-        is_conclusive
-    }
-
-    /// Returns how many of this lease's locks may be renewed concurrently. The limit leaves half of the [`window`] of
-    /// concurrent renewals to other leases.
-    pub(super) fn max_concurrent_renewals(&self) -> usize {
-        window(self.quorum.node_timeout) / 2
-    }
-
-    /// Applies the outcomes of a renewal to the lease, and returns whether all of them were conclusive.
-    fn record_renewal(&self, renewals: Vec<Renewed>) -> bool {
-        let mut until: Option<Instant> = None;
-        let mut failed = Vec::new();
-        let is_held = self.left_for_renewer().is_ok();
-        for renewed in renewals {
-            self.metrics.renewed(match &renewed {
-                Renewed::Until(_) if is_held => RenewalOutcome::Renewed,
-                Renewed::Unknown(_) if is_held => RenewalOutcome::Inconclusive,
-                _ => RenewalOutcome::Lost,
-            });
-            match renewed {
-                Renewed::Until(end) => until = Some(until.map_or(end, |until| until.min(end))),
-                Renewed::Unknown(votes) => failed = votes,
-                Renewed::Taken => self.lose(Loss::Taken),
-            }
-        }
-        let is_conclusive = failed.is_empty();
-        if let Some(until) = until.filter(|_| is_conclusive) {
-            self.expiry.renew(self.quorum.runtime.now(), until);
-        }
-        let had_failed = {
-            let mut state = self.state();
-            let had_failed = !state.failed_renewal.is_empty();
-            // Once the lease is lost, keep the votes of the earlier failure, because they explain the loss.
-            if is_held || !had_failed {
-                state.failed_renewal.clone_from(&failed);
-            }
-            had_failed
-        };
-        if is_held {
-            self.log_renewal(&failed, had_failed);
-        }
-        is_conclusive
-    }
-
-    fn log_renewal(&self, failed: &[NodeVote], had_failed: bool) {
-        let name = self.options.name;
-        if !failed.is_empty() && !had_failed {
-            if let Some(left_out) = CALL_LINES.may_log(name, "not renewed") {
-                let votes = Listed(failed).to_string();
-                report(move || {
-                    let votes = votes.trim_start_matches(": ");
-                    tracing::warn!(name, votes, left_out, "lock renewal failed, retrying");
-                });
-            }
-        } else if failed.is_empty()
-            && had_failed
-            && let Some(left_out) = CALL_LINES.may_log(name, "renewed again")
-        {
-            report(move || tracing::info!(name, left_out, "lock renewed again"));
-        }
-    }
-
-    /// Returns the nodes' votes on the last renewal if it was inconclusive, and otherwise an empty list.
-    pub(crate) fn failed_renewal(&self) -> Vec<NodeVote> {
-        self.state().failed_renewal.clone()
     }
 
     /// How long the lock has been held.

@@ -151,11 +151,12 @@ impl Lease {
     /// # Errors
     ///
     /// - [`LockError::Lost`] if the lock has been lost, which is permanent.
-    /// - [`LockError::NoQuorum`] if too few nodes respond. The lock is still held until its previous deadline.
+    /// - [`LockError::NoQuorum`] if too few nodes respond within `node_timeout`. The lock is still held until its
+    ///   previous deadline, and late responses can still extend it.
     #[doc(alias("renew", "refresh"))]
     pub async fn extend(&self) -> Result<(), LockError> {
         let inner = Arc::clone(&self.0);
-        let renewal = async move { inner.renew().await };
+        let renewal = async move { inner.renew(None).await };
         let is_conclusive = self.0.quorum.runtime.run_to_end(renewal).await;
         match self.0.left() {
             Err(end) => Err(self.0.lost_error(end)),

@@ -51,6 +51,12 @@ impl RenewalPacing {
         None
     }
 
+    /// Whether the renewal that has just been taken may wait for admission. Such renewals occupy at most half of the
+    /// window, so that they never block an urgent one.
+    pub(super) fn may_wait(&self, lease: &LeaseInner) -> bool {
+        self.used_slots <= window(lease.quorum.node_timeout) / 2
+    }
+
     pub(super) fn finished(&mut self, lease: &LeaseInner, has_failed: bool) {
         self.used_slots -= weight(lease);
         self.has_failed = has_failed;

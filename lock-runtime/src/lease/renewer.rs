@@ -171,6 +171,15 @@ impl Renewer {
         }
     }
 
+    /// Moves a lease's next check to `at`, and wakes the task if it would sleep past that.
+    fn schedule(&self, ticket: Ticket, at: Instant) {
+        let mut queue = self.queue();
+        queue.schedule(ticket, at);
+        if queue.next.is_none_or(|next| at < next) {
+            self.changed.notify_one();
+        }
+    }
+
     pub(super) fn remove(&self, ticket: Ticket) {
         let mut queue = self.queue();
         let removed = queue.leases.remove(&ticket);
@@ -234,7 +243,8 @@ impl Task {
                 }
             }
             while let Some(lease) = pacing.next(now) {
-                renewals.push(renew(lease));
+                let may_wait = pacing.may_wait(&lease);
+                renewals.push(renew(lease, may_wait));
             }
             let next = renewer.queue().plan_next(now);
             drop(renewer);
@@ -281,25 +291,32 @@ impl Drop for Task {
 }
 
 /// Attempts one renewal and schedules the next check. Returns the lease and whether the renewal failed.
-async fn renew(lease: Arc<LeaseInner>) -> (Arc<LeaseInner>, bool) {
-    let ttl = lease.options.ttl;
-    let sent = lease.quorum.runtime.now();
-    if lease.renew().await {
-        let used = lease.quorum.runtime.since(sent);
-        reschedule(&lease, renewal_delay(ttl, used));
+async fn renew(lease: Arc<LeaseInner>, may_wait: bool) -> (Arc<LeaseInner>, bool) {
+    let send_by = lease.latest_renewal().filter(|_| may_wait);
+    if !lease.has_pending_renewal() && lease.renew(send_by).await {
+        schedule_renewal(&lease);
         return (lease, false);
     }
-    let delay = retry_delay(ttl, lease.left_for_renewer().unwrap_or_default());
+    let delay = retry_delay(
+        lease.options.ttl,
+        lease.left_for_renewer().unwrap_or_default(),
+    );
+    // Late votes can cancel this retry by scheduling the next renewal.
+    reschedule(&lease, delay);
     // All renewals share one task, and would otherwise exhaust its cooperative scheduling budget.
     unconstrained(sleep(delay.min(MAX_SLOT_HOLD_AFTER_FAILURE))).await;
-    reschedule(&lease, delay.saturating_sub(MAX_SLOT_HOLD_AFTER_FAILURE));
     (lease, true)
+}
+
+/// Schedules the lease's next renewal after a conclusive one.
+pub(super) fn schedule_renewal(lease: &LeaseInner) {
+    reschedule(lease, renewal_delay(lease.options.ttl, lease.used_ttl()));
 }
 
 /// Schedules the lease's next check, or notifies its holder if it has ended.
 fn reschedule(lease: &LeaseInner, delay: Duration) {
     if let Some(at) = lease.next_check(lease.quorum.runtime.now(), delay) {
-        return lease.renewer.queue().schedule(lease.ticket, at);
+        return lease.renewer.schedule(lease.ticket, at);
     }
     lease.notify_if_ended();
     // Normally the holder releases the lock, but a shutdown does not wait for that.

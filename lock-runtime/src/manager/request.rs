@@ -148,8 +148,8 @@ impl<R> LockRequest<R> {
     /// Sets how long to wait for a busy lock or for unresponsive nodes. By default, the call tries once.
     ///
     /// Callers on the same manager wait in a FIFO queue, and only the first contacts the nodes. It makes a final
-    /// attempt at the deadline, so the call can return one `node_timeout` late, or about twelve after a split vote.
-    /// Slow or overloaded servers can also delay its attempts.
+    /// attempt at the deadline, so the call can return two `node_timeout`s late, or about twelve after a split vote.
+    /// Servers that are timing out can add a few seconds.
     #[doc(alias("timeout", "retry"))]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.options.wait = Some(wait);

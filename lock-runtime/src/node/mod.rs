@@ -28,7 +28,7 @@ use crate::util::time;
 pub(crate) use crate::telemetry::Failure;
 pub(crate) use crate::token::{LockOwner, Token, Tokens};
 pub(crate) use health::{Health, LATENCY_NOISE};
-pub(crate) use lag::{Lag, LagMeter, ShardId};
+pub(crate) use lag::{Lag, ShardId};
 pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
@@ -63,7 +63,8 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// The node's name, as shown to operators. It never contains a password.
     fn name(&self) -> &Arc<str>;
 
-    /// Sends a request without waiting. `reply` receives exactly one response or error by the request's deadline.
+    /// Sends a request without waiting. `reply` receives exactly one response or error by the request's deadline. For
+    /// a renewal, that can take until its [last deadline](NodeCommand::last_deadline) or until the connection closes.
     ///
     /// Requests for one key on one connection execute in the order they were sent, so a release finds the lock that an
     /// earlier request took.
@@ -83,10 +84,9 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         ShardId::default()
     }
 
-    /// How far the shard's server is behind. Returns `None` if it is unreachable or unresponsive, or if its vote does
-    /// not count. This sends no request.
-    fn lag(&self, _: ShardId) -> Option<Lag> {
-        Some(Lag::default())
+    /// Whether the shard's server keeps up with its requests. This sends no request.
+    fn lag(&self, _: ShardId) -> Lag {
+        Lag::CaughtUp
     }
 
     /// Why the shard's server cannot vote right now, if that is known without sending a request.

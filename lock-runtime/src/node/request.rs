@@ -177,6 +177,20 @@ impl NodeCommand {
         })
     }
 
+    pub(crate) fn is_renewal(&self) -> bool {
+        matches!(self.action, Action::Renew { .. })
+    }
+
+    /// The time after which a response is useless. A renewal that misses `deadline` can still extend its lease, until
+    /// the TTL that it has set runs out.
+    pub(crate) fn last_deadline(&self) -> Deadline {
+        let mut deadline = self.deadline;
+        if let Action::Renew { ttl, .. } = self.action {
+            deadline.timeout = deadline.timeout.max(ttl);
+        }
+        deadline
+    }
+
     /// Returns the size limit in bytes for a stored result in the response, if this is an acquire with a limit above
     /// [`ResultLimit::SMALL_BYTES`]. Otherwise returns 0.
     pub(crate) fn large_result_bytes(&self) -> usize {

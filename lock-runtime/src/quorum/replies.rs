@@ -90,6 +90,8 @@ struct State {
     pending: u64,
     /// The waiting caller's waker, and whether that caller needs all responses.
     waiting: Option<(Waker, bool)>,
+    /// Whether callers no longer wait for the outstanding responses.
+    has_timed_out: bool,
 }
 
 impl<C: Collector> Inbox<C> {
@@ -98,6 +100,7 @@ impl<C: Collector> Inbox<C> {
             replies: (0..nodes).map(|_| None).collect(),
             pending: 0,
             waiting: None,
+            has_timed_out: false,
         };
         Arc::new(Self {
             collector,
@@ -161,10 +164,22 @@ impl<C: Collector> Inbox<C> {
         self.wait(true).await;
     }
 
+    /// Ends the current wait and all later ones. Responses are still collected.
+    pub(super) fn time_out(&self) {
+        let mut state = self.state();
+        state.has_timed_out = true;
+        let waiting = state.waiting.take();
+        drop(state);
+        if let Some((waker, _)) = waiting {
+            waker.wake();
+        }
+    }
+
     async fn wait(&self, needs_all: bool) {
         poll_fn(|context| {
             let mut state = self.state();
-            if state.pending == 0 || !needs_all && self.collector.is_enough(&state.replies) {
+            let is_over = state.pending == 0 || state.has_timed_out;
+            if is_over || !needs_all && self.collector.is_enough(&state.replies) {
                 return Poll::Ready(());
             }
             state.waiting = Some((context.waker().clone(), needs_all));

@@ -44,7 +44,7 @@ impl Quorum {
         let bytes = keys.iter().map(|key| key.len() + BYTES_PER_KEY).sum();
         let room = self.pacing.reserve_bytes(request.origin, bytes).await;
         let _room = room.ok_or_else(|| LockError::shutting_down(&request.key))?;
-        let _slot = self.begin_attempt(request).await?;
+        let slot = self.begin_attempt(request).await?;
         let deadline = self.deadline();
         let ask = |position: usize| async move {
             let node = &self.nodes[position];
@@ -75,6 +75,10 @@ impl Quorum {
                 Answer::Held(LockOwner(Box::default()))
             }));
             most_free = free_node_counts(&surveys, keys.len()).max().unwrap_or(0);
+        }
+        // One node says nothing about a majority.
+        if needed == self.majority() {
+            slot.finish(surveys.len() >= needed);
         }
         if surveys.len() < needed {
             return Err(refusal::error(self, request, Decision::NoQuorum, &replies));

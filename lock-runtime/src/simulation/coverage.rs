@@ -12,6 +12,8 @@ pub(super) enum Situation {
     Fenced,
     FenceRaised,
     Renewed,
+    /// The response to a renewal arrived after `node_timeout`.
+    RenewedLate,
     Lost,
     /// A client held a lock when a node executed its first request after losing its data.
     DataLostWhileHeld,
@@ -85,7 +87,7 @@ impl Situation {
         Self::ResultCleared,
     ];
 
-    const OF_LOCKS: [Self; 15] = [
+    const OF_LOCKS: [Self; 16] = [
         Self::Crowded,
         Self::SecondAttempt,
         Self::Acquired,
@@ -94,6 +96,7 @@ impl Situation {
         Self::Fenced,
         Self::FenceRaised,
         Self::Renewed,
+        Self::RenewedLate,
         Self::Lost,
         Self::DataLostWhileHeld,
         Self::PausedPastExpiry,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 use super::clock::Clock;
 use super::coverage::Situation;
@@ -188,7 +188,15 @@ impl Node for SimulatedNode {
         let request = Arc::clone(request);
         let execution = async move {
             let answer = node.execute(&request, reply.node());
-            reply.send(request.deadline.limit(answer).await);
+            let answer = request.last_deadline().limit(answer).await;
+            if request.is_renewal() && answer.is_ok() && request.deadline.at() < Instant::now() {
+                node.shared
+                    .network()
+                    .recorder
+                    .coverage
+                    .add(Situation::RenewedLate, 1);
+            }
+            reply.send(answer);
         };
         // There is no runtime if the client has ended.
         if let Ok(runtime) = Handle::try_current() {
@@ -196,14 +204,16 @@ impl Node for SimulatedNode {
         }
     }
 
-    fn lag(&self, _: ShardId) -> Option<Lag> {
+    fn lag(&self, _: ShardId) -> Lag {
         let now = self.clock.now();
         let incarnation = self
             .shared
             .network()
-            .connected_to(self.client, self.node, now)?;
-        self.check_vote(incarnation).ok()?;
-        self.pipeline().lag()
+            .connected_to(self.client, self.node, now);
+        match incarnation {
+            Some(incarnation) if self.check_vote(incarnation).is_ok() => self.pipeline().lag(),
+            _ => Lag::Unavailable,
+        }
     }
 
     fn watch(self: Arc<Self>, key: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {

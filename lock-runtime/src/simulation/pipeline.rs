@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::clock::Clock;
 use super::server::{AnswerResult, ServerRequest};
-use crate::node::{Action, Lag, LagMeter, NodeCommand, NodeError, Ownership};
+use crate::node::{Action, Lag, NodeCommand, NodeError, Ownership};
 use crate::util::mutex::Locked;
 
 /// A connection is silent after this many times `node_timeout` without an expected response.
@@ -25,8 +25,7 @@ pub(super) struct Pipeline {
     node_timeout: Duration,
     /// The sequence number of the connection that the requests were sent on.
     connection: u64,
-    meter: LagMeter,
-    /// Oldest first, with one entry for each request in `meter`.
+    /// Oldest first.
     outstanding: VecDeque<Outstanding>,
     last_id: u64,
     /// When the last response arrived, or when the wait for one began if that is later.
@@ -57,7 +56,6 @@ impl Pipeline {
             clock,
             node_timeout,
             connection: 0,
-            meter: LagMeter::new(node_timeout),
             outstanding: VecDeque::new(),
             last_id: 0,
             quiet_since: clock.at(0),
@@ -70,13 +68,18 @@ impl Pipeline {
             && self.is_quiet_for(LOST_TIMEOUTS);
         if is_stuck || self.connection != connection {
             self.connection = connection;
-            self.meter = LagMeter::new(self.node_timeout);
             self.outstanding.clear();
         }
     }
 
-    pub(super) fn lag(&self) -> Option<Lag> {
-        (!self.is_quiet_for(SILENT_TIMEOUTS)).then(|| self.meter.read())
+    pub(super) fn lag(&self) -> Lag {
+        if self.is_quiet_for(SILENT_TIMEOUTS) {
+            Lag::Unavailable
+        } else if self.has_overdue() {
+            Lag::Behind
+        } else {
+            Lag::CaughtUp
+        }
     }
 
     /// Fails if a Redis connection would not send the request, because its server is behind or unresponsive.
@@ -133,7 +136,6 @@ impl Pipeline {
         if self.outstanding.is_empty() {
             self.quiet_since = now;
         }
-        self.meter.record_request(now.into_std());
         self.last_id += 1;
         self.outstanding.push_back(Outstanding {
             id: self.last_id,
@@ -148,7 +150,6 @@ impl Pipeline {
         let now = self.clock.at(now);
         while self.outstanding.front().is_some_and(|first| first.id <= id) {
             self.outstanding.pop_front();
-            self.meter.record_response(now.into_std());
             self.quiet_since = now;
         }
     }

@@ -87,8 +87,9 @@ impl ServerConfig {
         Timeouts {
             request: self.node_timeout,
             silent: self.node_timeout.saturating_mul(2),
+            closed: self.connect_timeout().saturating_add(self.node_timeout),
             // Longer than the handshake timeout, so that a stalled handshake reports its own error.
-            closed: handshake_timeout.saturating_add(self.node_timeout),
+            closed_in_handshake: handshake_timeout.saturating_add(self.node_timeout),
         }
     }
 

@@ -45,25 +45,18 @@ pub(super) struct ManagedConnection {
 #[derive(Clone)]
 enum State {
     /// The first connection attempt, or the first one after a lost connection, has not finished yet.
-    Connecting {
-        since: std::time::Instant,
-    },
+    Connecting,
     Ready(Arc<Server>),
     /// The last connection attempt failed. Retries continue in the background.
     Down(ConnectError),
 }
 
 impl State {
-    fn connecting() -> Self {
-        let since = std::time::Instant::now();
-        Self::Connecting { since }
-    }
-
     /// Returns whether callers should wait for a new connection. That includes `Ready` with a closed connection,
     /// because a caller can see the failure and retry before the state changes.
     fn is_connecting(&self) -> bool {
         match self {
-            Self::Connecting { .. } => true,
+            Self::Connecting => true,
             Self::Ready(server) => server.connection.is_closed(),
             Self::Down(_) => false,
         }
@@ -74,7 +67,7 @@ impl ManagedConnection {
     /// Spawns a task that keeps the server connected until the returned value is dropped.
     pub(super) fn new(config: ServerConfig) -> Arc<Self> {
         let config = Arc::new(config);
-        let (sender, state) = watch::channel(State::connecting());
+        let (sender, state) = watch::channel(State::Connecting);
         let connecting = keep_connected(Arc::clone(&config), sender);
         config.drivers.spawn(connecting);
         Arc::new(Self {
@@ -110,21 +103,26 @@ impl ManagedConnection {
         }
     }
 
-    pub(super) fn lag(&self) -> Option<Lag> {
+    pub(super) fn lag(&self) -> Lag {
         match &*self.state.borrow() {
-            State::Ready(server) if server.guard.votes().is_ok() => server.connection.lag(),
-            // Requests wait for the handshake, as they would behind any other request.
-            State::Connecting { since } => Some(Lag {
-                oldest: Some(*since),
-                ..Lag::default()
-            }),
-            State::Ready(_) | State::Down(_) => None,
+            State::Ready(server)
+                if server.guard.votes().is_ok() && server.replicas.check_latest().is_ok() =>
+            {
+                server.connection.lag()
+            }
+            // Requests wait for the handshake, so they add to the server's load once it is done.
+            State::Connecting => Lag::CaughtUp,
+            State::Ready(_) | State::Down(_) => Lag::Unavailable,
         }
     }
 
     pub(super) fn known_failure(&self) -> Option<NodeError> {
         match self.try_server() {
-            Ok(server) => server.check_responsive().and(server.guard.votes()).err(),
+            Ok(server) => server
+                .check_responsive()
+                .and(server.guard.votes())
+                .and(server.replicas.check_latest())
+                .err(),
             Err(error) => Some(error.unwrap_or_else(|| NodeError::unreachable(NOT_CONNECTED))),
         }
     }
@@ -135,7 +133,7 @@ impl ManagedConnection {
         match &*self.state.borrow() {
             State::Ready(server) if !server.connection.is_closed() => Ok(Arc::clone(server)),
             State::Down(error) => Err(Some(error.clone().into())),
-            State::Ready(_) | State::Connecting { .. } => Err(None),
+            State::Ready(_) | State::Connecting => Err(None),
         }
     }
 
@@ -148,7 +146,7 @@ impl ManagedConnection {
             Ok(Ok(state)) => match &*state {
                 State::Ready(server) => Ok(Arc::clone(server)),
                 State::Down(error) => Err(error.clone()),
-                State::Connecting { .. } => Err(NOT_CONNECTED.into()),
+                State::Connecting => Err(NOT_CONNECTED.into()),
             },
             Ok(Err(_)) => Err("the lock manager has stopped".into()),
             Err(_) => Err(NOT_CONNECTED.into()),
@@ -292,7 +290,7 @@ async fn serve(
         }),
     ];
     let (reason, ..) = select_all(reasons).await;
-    state.send_replace(State::connecting());
+    state.send_replace(State::Connecting);
     running.stop().await;
     reason
 }

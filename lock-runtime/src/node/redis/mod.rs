@@ -33,6 +33,7 @@ mod voting;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,7 +152,7 @@ async fn send_routed(
     let mut route = servers.route(&request.owner.key, is_first_release);
     // A renewal is retried anyway. Waiting would use up the limit on concurrent renewals, and delay those for other
     // servers.
-    route.waits_for_failover = !matches!(request.action, Action::Renew { .. });
+    route.waits_for_failover = !request.is_renewal();
     let mut declares_waiters = true;
     loop {
         let (server, is_asking) = route.server(deadline).await?;
@@ -164,6 +165,7 @@ async fn send_routed(
             declares_waiters,
             sends_source: false,
             is_pair: false,
+            is_overdue: false,
         });
         let closed = |_| Err(NodeError::unreachable("connection closed"));
         match answer.await.unwrap_or_else(closed) {
@@ -182,7 +184,7 @@ async fn send_routed(
                 }
             }
             Ok(granted @ Answer::Granted { .. }) => {
-                server.wait_for_replicas(deadline).await?;
+                server.wait_for_replicas(request.last_deadline()).await?;
                 return Ok(granted);
             }
             // Wait for replicas, because a last-run record or result must survive a failover.
@@ -229,6 +231,7 @@ impl Node for RedisNode {
                 declares_waiters: true,
                 sends_source: false,
                 is_pair: false,
+                is_overdue: false,
             }),
             Err(Some(error)) => {
                 let answer = Err(error);
@@ -239,9 +242,15 @@ impl Node for RedisNode {
                 let servers = self.servers.clone();
                 let meter = Arc::clone(&self.config.meter);
                 self.config.drivers.spawn(async move {
-                    let answer = send_routed(&servers, Arc::clone(&request), reply.node());
-                    let answer = request.deadline.limit(answer).await;
+                    let mut routed =
+                        pin!(send_routed(&servers, Arc::clone(&request), reply.node()));
+                    let in_time = timeout_at(request.deadline.at(), &mut routed).await;
+                    let is_late = in_time.is_err();
+                    let mut answer = in_time.unwrap_or_else(|_| Err(request.deadline.missed()));
                     record_metrics(&meter, &request, &answer);
+                    if is_late && request.is_renewal() {
+                        answer = request.last_deadline().limit(routed).await;
+                    }
                     reply.send(answer);
                 });
             }
@@ -262,10 +271,12 @@ impl Node for RedisNode {
         }
     }
 
-    fn lag(&self, shard: ShardId) -> Option<Lag> {
+    fn lag(&self, shard: ShardId) -> Lag {
         match &self.servers {
             Servers::One(server) => server.lag(),
-            Servers::Cluster(cluster) => cluster.server_of(shard)?.lag(),
+            Servers::Cluster(cluster) => cluster
+                .server_of(shard)
+                .map_or(Lag::Unavailable, |server| server.lag()),
         }
     }
 

@@ -80,8 +80,21 @@ impl Replicas {
                 confirmed
             }
         };
+        self.check(confirmed?)
+    }
+
+    /// Fails if too few replicas confirmed the latest `WAIT`.
+    pub(super) fn check_latest(&self) -> Result<(), NodeError> {
+        if self.needed > 0
+            && let Some((_, Ok(confirmed))) = self.last().result
+        {
+            return self.check(confirmed);
+        }
+        Ok(())
+    }
+
+    fn check(&self, confirmed: u64) -> Result<(), NodeError> {
         let needed = self.needed;
-        let confirmed = confirmed?;
         if confirmed >= needed {
             return Ok(());
         }

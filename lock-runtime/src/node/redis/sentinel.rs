@@ -33,6 +33,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     request: TIMEOUT,
     silent: TIMEOUT,
     closed: Duration::from_secs(2),
+    closed_in_handshake: Duration::from_secs(2),
 };
 
 /// A group's primary and configuration epoch, as reported by a sentinel.

@@ -162,7 +162,7 @@ impl Server {
     }
 
     fn deliver(&self, request: QueuedRequest, answer: Result<Answer, NodeError>) {
-        if request.is_final {
+        if request.is_final && !request.is_overdue {
             record_metrics(&self.config.meter, &request.request, &answer);
         }
         request.reply.send(answer);
@@ -390,6 +390,8 @@ fn read_lookup(
 impl ReadAnswer for Server {
     fn read(self: Arc<Self>, mut request: QueuedRequest, answer: Result<Value, NodeError>) {
         match &answer {
+            // A late response does not show that the server has recovered.
+            Ok(_) if request.is_overdue => {}
             Ok(_) => self
                 .round_trips
                 .record_response(request.request.deadline.start()),
@@ -405,6 +407,13 @@ impl ReadAnswer for Server {
             return self.queue(request, None);
         }
         self.deliver(request, answer);
+    }
+
+    fn record_timeout(&self, request: &QueuedRequest) {
+        self.round_trips.record_timeout();
+        if request.is_final {
+            self.config.meter.failed(Failure::Silent);
+        }
     }
 
     fn read_pair(self: Arc<Self>, request: QueuedRequest, answers: [Value; 2]) {

@@ -97,8 +97,10 @@ impl Quorum {
                 let acquired = if let Some(Lookup::Result(_)) = request.lookup {
                     Box::pin(self.acquire_or_read_result(request, strategy)).await
                 } else {
-                    let _slot = self.begin_attempt(request).await?;
-                    self.dispatch(request, strategy).await
+                    let slot = self.begin_attempt(request).await?;
+                    let acquired = self.dispatch(request, strategy).await;
+                    slot.finish_attempt(&acquired);
+                    acquired
                 };
                 match (acquired, pending_release.take()) {
                     (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
@@ -114,11 +116,12 @@ impl Quorum {
         self: &Arc<Self>,
         request: &AcquireRequest,
     ) -> Result<Slot, LockError> {
-        let slot = self.wait_for_slot(request).await?;
+        let slot = self.admit_attempt(request).await?;
         // A lock that is acquired to retry storing a result is not renewed, so it needs no renewal capacity.
         if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
             self.capacity.check_renewals(&request.key)?;
         }
+        self.held_back.send_now(&request.key);
         self.backlogs.send_now(&request.key);
         Ok(slot)
     }

@@ -1,53 +1,75 @@
-//! Admission control: keeps the queues of the servers short, so that an overloaded Redis still serves at its capacity.
+//! Admission control: limits the requests to servers that time out, so that an overloaded Redis keeps serving.
 //!
 //! Without it, a queue that is longer than `node_timeout` never drains. Each request in it times out, and its caller
 //! adds a release and another acquire. Renewals wait in the same queue, so held locks are lost too.
 //!
-//! Each attempt therefore needs a [`Slot`] in a congestion [`window`], which shrinks when the round trips to a majority
-//! of the nodes become slow ([`load`]). Other attempts wait in a [`queue`] in this process. Once the servers are known
-//! to be overloaded, the attempt of a new call is rejected after `node_timeout`, and the call retries within its `wait`.
-//! Releases and renewals need no slot. Each shard of a Cluster has its own window.
+//! Each attempt, release and renewal therefore takes a [`Slot`] in a congestion [`window`], or waits for one in a
+//! [`queue`] in this process. Each shard of a Cluster has its own window.
+//!
+//! **Nothing is delayed or rejected until a request gets no majority within `node_timeout`**, apart from a fixed limit
+//! on attempts. A mere delay may come from the network or another application, and sending less would not shorten it.
 
+mod attempt;
 mod load;
 mod queue;
 mod window;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::rules::votes::Decision;
-use super::verdict::refusal;
-use super::{AcquireRequest, Quorum};
-use crate::error::LockError;
-use crate::key::LockKey;
-use crate::node::{Lag, Node, ShardId};
-use crate::telemetry::{self, QuorumOutcome};
+use super::Quorum;
+use crate::node::ShardId;
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
 
 use load::Load;
-use queue::{CHECK_INTERVAL, Position, Queue};
+use queue::{Position, Queue};
+use window::Ticket;
 
-/// How many waiting attempts are started or rejected at a time, so that a long queue cannot delay renewals.
+/// How many waiting requests are started or rejected at a time, so that a long queue cannot block the manager's thread.
 const MAX_BATCH: usize = 1024;
 
+/// How often a queue with waiting requests looks at the servers, in addition to when a request starts or ends.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The kinds of request, in the order in which they get the slots of a reduced window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Priority {
-    /// Goes first and is never rejected. See [`AcquireRequest::has_priority`].
+pub(super) enum Priority {
+    Renewal,
+    /// An attempt by a running function.
+    Nested,
+    /// Any other attempt with [priority](super::AcquireRequest::has_priority).
     High,
+    Release,
+    /// An attempt by a new call.
     Normal,
 }
 
-/// Why a waiting attempt does not start.
+impl Priority {
+    const ALL: [Self; 5] = [
+        Self::Renewal,
+        Self::Nested,
+        Self::High,
+        Self::Release,
+        Self::Normal,
+    ];
+
+    fn is_attempt(self) -> bool {
+        !matches!(self, Self::Renewal | Self::Release)
+    }
+}
+
+/// Why a waiting request does not start.
 #[derive(Clone, Copy, Debug)]
-enum Denied {
+pub(super) enum Denied {
     Overloaded,
-    /// Too few nodes have responded for as long as the attempt's own requests could have taken.
-    TimedOut,
+    /// Too few nodes are available, or they were timing out for as long as the attempt itself could have taken.
+    NoMajority,
     Stopped,
 }
 
@@ -62,7 +84,7 @@ impl Default for Admission {
 }
 
 impl Admission {
-    /// Whether attempts are waiting because servers are slow.
+    /// Whether requests are waiting because servers have timed out.
     pub(crate) fn is_limiting(&self) -> bool {
         let queues = self.0.locked();
         let mut queues = queues.values();
@@ -70,71 +92,53 @@ impl Admission {
     }
 }
 
-/// The right to make one attempt. Dropping it lets the next one start.
+/// The right to make one request or attempt. Dropping it lets the next one start.
 #[derive(Debug)]
 pub(super) struct Slot {
     quorum: Opaque<Quorum>,
     shard: ShardId,
-    priority: Priority,
+    ticket: Ticket,
+    /// Whether a majority responded in time. It stays `None` if the request is cancelled.
+    has_majority: Option<bool>,
+}
+
+impl Slot {
+    fn new(quorum: Opaque<Quorum>, shard: ShardId, ticket: Ticket) -> Self {
+        Self {
+            quorum,
+            shard,
+            ticket,
+            has_majority: None,
+        }
+    }
+
+    /// Frees the slot, and lets the window adapt to the request's outcome.
+    pub(super) fn finish(mut self, has_majority: bool) {
+        self.has_majority = Some(has_majority);
+    }
 }
 
 impl Quorum {
-    /// Waits until an attempt may start.
-    pub(super) async fn wait_for_slot(
-        self: &Arc<Self>,
-        request: &AcquireRequest,
-    ) -> Result<Slot, LockError> {
-        let shard = match &request.permit {
-            Some(wire_key) => self.shard("", wire_key),
-            None => self.shard(&self.prefix, request.key.as_str()),
-        };
-        let priority = if request.has_priority {
-            Priority::High
-        } else {
-            Priority::Normal
-        };
-        if self.with_queue(shard, |queue, load| queue.try_start(priority, load)) {
-            return Ok(Slot {
-                quorum: Opaque::share(self),
-                shard,
-                priority,
-            });
-        }
-        // Boxed, so that the future of each call stays small.
-        match Box::pin(self.wait_in_queue(shard, priority)).await {
-            Ok(slot) => Ok(slot),
-            Err(Denied::Stopped) => Err(LockError::shutting_down(&request.key)),
-            Err(Denied::Overloaded) => {
-                telemetry::count_attempt(QuorumOutcome::Overloaded);
-                Err(LockError::nodes_overloaded(&request.key))
-            }
-            Err(Denied::TimedOut) => {
-                telemetry::count_attempt(QuorumOutcome::Failed);
-                Err(self.timeout_error(request, shard))
-            }
-        }
+    /// Takes a slot if the request may start now.
+    pub(super) fn try_slot(self: &Arc<Self>, shard: ShardId, priority: Priority) -> Option<Slot> {
+        let ticket = self.with_queue(shard, |queue, load| queue.try_start(priority, load))?;
+        Some(Slot::new(Opaque::share(self), shard, ticket))
     }
 
-    /// Names the nodes that have kept an attempt from starting.
-    fn timeout_error(&self, request: &AcquireRequest, shard: ShardId) -> LockError {
-        let now = self.runtime.now();
-        let failure = |node: &Arc<dyn Node>| {
-            let is_in_time = |lag: Lag| lag.is_within_target(now, self.node_timeout);
-            let is_behind = !node.lag(shard).is_some_and(is_in_time);
-            let timeout = || is_behind.then(|| self.deadline().missed());
-            node.known_failure(shard).or_else(timeout).map(Err)
-        };
-        let replies: Vec<_> = self.nodes.iter().map(failure).collect();
-        refusal::error(self, request, Decision::NoQuorum, &replies)
+    /// Takes a slot even if the window is full, for a request that must not wait.
+    pub(super) fn force_slot(self: &Arc<Self>, shard: ShardId, priority: Priority) -> Slot {
+        let ticket = self.with_queue(shard, |queue, load| queue.window.start(priority, load.now));
+        Slot::new(Opaque::share(self), shard, ticket)
     }
 
-    /// Whether new calls for this key are currently rejected if they find no slot.
-    pub(crate) fn is_overloaded(&self, key: &LockKey) -> bool {
-        let shard = self.shard(&self.prefix, key.as_str());
-        self.with_queue(shard, |queue, _| queue.window.is_overloaded())
+    /// Whether timeouts have reduced the window of this key's shard, and no shutdown has lifted the limit.
+    pub(super) fn is_congested(&self, wire_key: &str) -> bool {
+        self.with_queue(self.shard("", wire_key), |queue, load| {
+            queue.window.is_reduced() && !load.is_shutting_down
+        })
     }
 
-    /// Fails the waiting attempts after the manager has stopped.
+    /// Ends all waits after the manager has stopped.
     pub(super) fn close_queues(&self) {
         let mut queues = self.admission.0.locked();
         let callers: Vec<_> = queues.values_mut().flat_map(Queue::take_all).collect();
@@ -145,15 +149,14 @@ impl Quorum {
         }
     }
 
-    async fn wait_in_queue(
+    pub(super) async fn wait_for_slot(
         self: &Arc<Self>,
         shard: ShardId,
         priority: Priority,
     ) -> Result<Slot, Denied> {
         let (caller, outcome) = oneshot::channel();
         let (position, had_checker) = self.with_queue(shard, |queue, load| {
-            let had_checker = queue.next_check.is_some();
-            queue.next_check.get_or_insert(load.now + CHECK_INTERVAL);
+            let had_checker = std::mem::replace(&mut queue.has_checker, true);
             (queue.join(priority, caller, load.now), had_checker)
         });
         let _place = Place {
@@ -170,17 +173,17 @@ impl Quorum {
             };
             self.runtime.spawn(checker.run());
         }
-        // Check only after joining, or a concurrent stop could miss this attempt.
+        // Check only after joining, or a concurrent stop could miss this request.
         if self.lifecycle.is_stopped() {
             return Err(Denied::Stopped);
         }
-        // A slot may have become free since `try_start`.
+        // A slot may have become free since `try_slot`.
         advance(&Opaque::share(self), shard, |_| {});
         outcome.await.unwrap_or(Err(Denied::Stopped))
     }
 
     /// A Cluster is always a manager's only node, so the first node determines the shard.
-    fn shard(&self, prefix: &str, key: &str) -> ShardId {
+    pub(super) fn shard(&self, prefix: &str, key: &str) -> ShardId {
         let first = self.nodes.first();
         first.map_or_else(ShardId::default, |node| node.shard(prefix, key))
     }
@@ -195,7 +198,7 @@ impl Quorum {
     }
 }
 
-/// Applies `change` to the shard's queue, and then starts or rejects the attempts whose wait is over.
+/// Applies `change` to the shard's queue, and then starts or rejects the requests whose wait is over.
 fn advance(quorum: &Opaque<Quorum>, shard: ShardId, change: impl FnOnce(&mut Queue)) {
     let mut queues = quorum.admission.0.locked();
     let Some(queue) = queues.get_mut(&shard) else {
@@ -212,23 +215,28 @@ fn advance(quorum: &Opaque<Quorum>, shard: ShardId, change: impl FnOnce(&mut Que
     // Unlock first, because a slot that no caller takes is dropped here.
     drop(queues);
     for (caller, outcome) in ready {
-        let _ = caller.send(outcome.map(|priority| Slot {
-            quorum: quorum.clone(),
-            shard,
-            priority,
-        }));
+        let _ = caller.send(outcome.map(|ticket| Slot::new(quorum.clone(), shard, ticket)));
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         advance(&self.quorum, self.shard, |queue| {
-            queue.window.finish(self.priority);
+            queue.window.finish(self.ticket);
+            match self.has_majority {
+                Some(true) => queue.window.record_response(self.ticket),
+                Some(false) => {
+                    let load = Load::of(&self.quorum, self.shard);
+                    let has_waiters = queue.has_waiters();
+                    queue.window.record_failure(self.ticket, &load, has_waiters);
+                }
+                None => {}
+            }
         });
     }
 }
 
-/// An attempt's place in a queue. Dropping it removes the attempt, if it is still waiting.
+/// A request's place in a queue. Dropping it removes the request, if it is still waiting.
 struct Place<'a> {
     quorum: &'a Quorum,
     shard: ShardId,
@@ -246,7 +254,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// The task that checks a queue periodically for as long as attempts are waiting in it.
+/// The task that checks a queue periodically for as long as requests are waiting in it.
 struct Checker {
     quorum: Opaque<Quorum>,
     shard: ShardId,
@@ -258,19 +266,19 @@ impl Checker {
         while !self.is_done {
             sleep(CHECK_INTERVAL).await;
             advance(&self.quorum, self.shard, |_| {});
-            self.is_done = self.quorum.with_queue(self.shard, |queue, load| {
-                queue.next_check = queue.has_waiters().then(|| load.now + CHECK_INTERVAL);
-                queue.next_check.is_none()
+            self.is_done = self.quorum.with_queue(self.shard, |queue, _| {
+                queue.has_checker = queue.has_waiters();
+                !queue.has_checker
             });
         }
     }
 }
 
-/// Lets the next waiting attempt start another task if this one's runtime has shut down.
+/// Lets the next waiting request start another task if this one's runtime has shut down.
 impl Drop for Checker {
     fn drop(&mut self) {
         if !self.is_done {
-            advance(&self.quorum, self.shard, |queue| queue.next_check = None);
+            advance(&self.quorum, self.shard, |queue| queue.has_checker = false);
         }
     }
 }

@@ -1,19 +1,22 @@
-//! The attempts that wait for a slot in one shard's [`Window`], and the rules by which they start or are rejected.
+//! The requests that wait for a slot in one shard's [`Window`], and the rules by which they start or are rejected.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::sync::oneshot;
 
 use super::load::Load;
-use super::window::{MAX_LIMIT, Window};
+use super::window::{MAX_LIMIT, Ticket, Window};
 use super::{Denied, Priority, Slot};
-use crate::node::LATENCY_NOISE;
+use crate::node::Lag;
 
-/// How often a queue with waiting attempts looks at the servers, in addition to when an attempt starts or ends.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Each priority above that of new calls may use this many slots of a full window, so that none of them starves.
+const RESERVED_SLOTS: u32 = 2;
 
-/// An attempt's position among those of its priority. Positions increase in arrival order.
+/// Timeouts are routine during an overload, so an attempt with priority then waits this many more times `node_timeout`.
+const OVERLOAD_PATIENCE_TIMEOUTS: u32 = 8;
+
+/// A request's position among those of its priority. Positions increase in arrival order.
 pub(super) type Position = u64;
 
 pub(super) type Caller = oneshot::Sender<Result<Slot, Denied>>;
@@ -21,18 +24,20 @@ pub(super) type Caller = oneshot::Sender<Result<Slot, Denied>>;
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) window: Window,
-    /// The waiting attempts, by [`Priority`].
-    waiting: [BTreeMap<Position, Waiter>; 2],
+    /// The waiting requests, by [`Priority`].
+    waiting: [BTreeMap<Position, Waiter>; Priority::ALL.len()],
     last_position: Position,
-    /// When the next periodic check is due, or `None` if no task makes them.
-    pub(super) next_check: Option<Instant>,
+    /// When a request was last admitted.
+    admitted_at: Instant,
+    /// Whether a task checks this queue periodically.
+    pub(super) has_checker: bool,
 }
 
 #[derive(Debug)]
 struct Waiter {
     since: Instant,
-    /// Whether the attempt would have started at once if the servers were healthy.
-    fits_full_window: bool,
+    /// How many windows of the full size were ahead of the request.
+    windows_ahead: u32,
     caller: Caller,
 }
 
@@ -42,7 +47,8 @@ impl Queue {
             window: Window::new(now),
             waiting: Default::default(),
             last_position: 0,
-            next_check: None,
+            admitted_at: now,
+            has_checker: false,
         }
     }
 
@@ -52,21 +58,13 @@ impl Queue {
 
     /// Updates the window from the servers' state.
     pub(super) fn observe(&mut self, load: &Load) {
-        // The checks run on the thread that reads the responses, so if one is late, the responses were read late too.
-        let lateness = |due| load.now.saturating_duration_since(due);
-        if self.next_check.map(lateness) > Some(LATENCY_NOISE) {
-            self.window.record_stall();
-        }
-        self.window.update(load, self.has_waiters());
+        self.window.observe(load, self.has_waiters());
     }
 
-    /// Starts an attempt if there is room and no other is ahead of it.
-    pub(super) fn try_start(&mut self, priority: Priority, load: &Load) -> bool {
+    /// Starts a request if there is room and no other is ahead of it.
+    pub(super) fn try_start(&mut self, priority: Priority, load: &Load) -> Option<Ticket> {
         let may_start = self.waiting(priority).is_empty() && self.has_room(priority, load);
-        if may_start {
-            self.window.start(priority, load.now);
-        }
-        may_start
+        may_start.then(|| self.admit(priority, load.now))
     }
 
     pub(super) fn join(&mut self, priority: Priority, caller: Caller, now: Instant) -> Position {
@@ -74,7 +72,7 @@ impl Queue {
         let ahead = waiting.saturating_add(self.window.in_use(priority));
         let waiter = Waiter {
             since: now,
-            fits_full_window: f64::from(ahead) < MAX_LIMIT,
+            windows_ahead: ahead / MAX_LIMIT,
             caller,
         };
         self.last_position += 1;
@@ -92,43 +90,84 @@ impl Queue {
         waiters.map(|(_, waiter)| waiter.caller)
     }
 
-    /// Removes the next attempt whose wait is over, and either starts it or returns why it is rejected.
-    pub(super) fn take_next(&mut self, load: &Load) -> Option<(Caller, Result<Priority, Denied>)> {
-        [Priority::High, Priority::Normal]
-            .into_iter()
-            .find_map(|priority| {
-                let outcome = self.outcome_of_first(priority, load)?;
-                let (_, first) = self.waiting[priority as usize].pop_first()?;
-                if outcome.is_ok() {
-                    self.window.start(priority, load.now);
-                }
-                Some((first.caller, outcome.map(|()| priority)))
-            })
+    /// Removes the next request whose wait is over, and either starts it or returns why it is rejected.
+    pub(super) fn take_next(&mut self, load: &Load) -> Option<(Caller, Result<Ticket, Denied>)> {
+        Priority::ALL.into_iter().find_map(|priority| {
+            let (_, first) = self.waiting(priority).first_key_value()?;
+            let outcome = if self.has_room(priority, load) {
+                Ok(self.admit(priority, load.now))
+            } else {
+                Err(self.denial(priority, first, load)?)
+            };
+            let (_, first) = self.waiting[priority as usize].pop_first()?;
+            Some((first.caller, outcome))
+        })
     }
 
-    /// Returns `None` if there is no attempt with this priority, or if the first one has to keep waiting.
-    fn outcome_of_first(&self, priority: Priority, load: &Load) -> Option<Result<(), Denied>> {
-        let (_, first) = self.waiting(priority).first_key_value()?;
-        if self.has_room(priority, load) {
-            return Some(Ok(()));
-        }
-        if load.now.saturating_duration_since(first.since) < load.node_timeout {
+    fn admit(&mut self, priority: Priority, now: Instant) -> Ticket {
+        self.admitted_at = now;
+        self.window.start(priority, now)
+    }
+
+    /// Returns why a request that has no room is rejected, or `None` if it keeps waiting.
+    fn denial(&self, priority: Priority, waiter: &Waiter, load: &Load) -> Option<Denied> {
+        if !priority.is_attempt() {
             return None;
         }
-        if priority == Priority::Normal && self.window.is_overloaded() {
-            return Some(Err(Denied::Overloaded));
+        if load.lag == Lag::Unavailable {
+            // An outage must be reported promptly.
+            return self.window.is_reduced().then_some(Denied::NoMajority);
         }
-        // Without admission control, the attempt would have timed out by now.
-        let has_timed_out = first.fits_full_window && load.is_timing_out() && !load.is_outage();
-        has_timed_out.then_some(Err(Denied::TimedOut))
+        // Without admission control, the attempt would have timed out after this many times `node_timeout`.
+        let mut timeouts = waiter.windows_ahead + 1;
+        if self.window.is_overloaded() {
+            if priority == Priority::Normal {
+                return load
+                    .has_passed(1, waiter.since)
+                    .then_some(Denied::Overloaded);
+            }
+            timeouts += OVERLOAD_PATIENCE_TIMEOUTS;
+        }
+        let waited = self
+            .window
+            .timed_out_at?
+            .saturating_duration_since(waiter.since);
+        (waited >= load.node_timeout.saturating_mul(timeouts)).then_some(Denied::NoMajority)
     }
 
     fn has_room(&self, priority: Priority, load: &Load) -> bool {
-        // With healthy servers, a long batch of nested calls must not hold up new ones.
-        let yields = priority == Priority::Normal
-            && self.window.is_reduced()
-            && !self.waiting(Priority::High).is_empty();
-        !yields && self.window.has_room(priority, load)
+        if !priority.is_attempt() {
+            return match load.lag {
+                _ if load.is_shutting_down => true,
+                Lag::Behind => self.is_stuck(load),
+                Lag::CaughtUp | Lag::Unavailable => self.fits_window(priority, load),
+            };
+        }
+        match load.lag {
+            _ if self.window.in_use(priority) >= MAX_LIMIT => false,
+            Lag::CaughtUp => self.fits_window(priority, load),
+            Lag::Behind => false,
+            // If an overload has caused the outage, hopeless attempts would keep the remaining nodes overloaded.
+            Lag::Unavailable => !self.window.is_reduced() || self.is_stuck(load),
+        }
+    }
+
+    fn fits_window(&self, priority: Priority, load: &Load) -> bool {
+        let has_reserved_slot =
+            priority != Priority::Normal && self.window.in_use(priority) < RESERVED_SLOTS;
+        if !self.window.is_reduced() || has_reserved_slot {
+            return true;
+        }
+        let is_next = self.waiting[..priority as usize]
+            .iter()
+            .all(BTreeMap::is_empty);
+        is_next && (!self.window.is_full() || self.is_stuck(load))
+    }
+
+    /// Whether no request has been admitted for `node_timeout`. Admitting one then ensures progress if all responses are
+    /// late, if only a request can end an outage, or if futures that are no longer polled hold all slots.
+    fn is_stuck(&self, load: &Load) -> bool {
+        load.has_passed(1, self.admitted_at)
     }
 
     fn waiting(&self, priority: Priority) -> &BTreeMap<Position, Waiter> {

@@ -1,86 +1,90 @@
-//! The congestion window: how many attempts a manager makes concurrently on one shard.
+//! The congestion window: how many requests a manager makes concurrently on one shard.
 //!
-//! The limit is adjusted once per round trip. A slow round trip cuts it, and any other raises it if it was reached. In
-//! a large fleet, even one attempt per process can be too much, so a limit below 1 spaces the attempts out instead.
+//! The limit is halved if many requests of one round trip time out, and raised after any other round trip that reached
+//! it. A few timeouts are tolerated, because an uneven network causes them at any load.
 
 use std::time::Instant;
 
 use super::Priority;
-use super::load::{Load, Sample};
+use super::load::Load;
+use crate::node::Lag;
 
-/// The limit for healthy servers. More attempts could saturate the connections and make them time out.
-pub(super) const MAX_LIMIT: f64 = 256.0;
+/// The limit for healthy servers, which applies to each kind of attempt separately. More attempts could saturate the
+/// connections and make them time out.
+pub(super) const MAX_LIMIT: u32 = 256;
 
-/// At this limit, an attempt starts about every 1.3 s with the default `node_timeout`.
-const MIN_LIMIT: f64 = 1.0 / 16.0;
+/// The limit is halved once this share of the concurrent requests has timed out.
+const TIMEOUT_SHARE: f64 = 0.5;
 
-/// A slow round trip reduces the limit in proportion to its queueing time, and at least to this share.
-const MILDEST_CUT: f64 = 0.8;
+/// During an overload, a round trip adds this multiple of the limit's square root. A small limit then grows faster in
+/// proportion, which evens out the shares of the processes. At other times, a round trip doubles the limit.
+const GROWTH: f64 = 0.5;
 
-/// Below a limit of 1, a cut leaves at least this share.
-const DEEPEST_CUT_BELOW_ONE: f64 = 0.5;
-
-/// A round trip with less [queueing](Sample::queueing) than this found the servers nearly idle, and doubles the limit.
-const IDLE_QUEUEING: f64 = 0.1;
-
-/// Any other round trip within the target adds this multiple of the limit's square root. A small limit then grows
-/// faster in proportion, which evens out the shares of the processes.
-const GROWTH: f64 = 0.25;
-
-/// The servers count as overloaded once they have become slow this many times while calls were waiting. A pause or a
-/// longer route makes them slow only once, whereas an overload returns each time that the limit grows.
-const EPISODES_FOR_OVERLOAD: u32 = 3;
+/// The servers count as overloaded once they have begun to time out this many times while requests were waiting. A pause
+/// does that only once, whereas an overload returns each time that the limit grows.
+const EPISODES_FOR_OVERLOAD: u32 = 2;
 
 /// For how long the window remembers congestion, as a multiple of `node_timeout`.
-const MEMORY_TIMEOUTS: u32 = 8;
+const MEMORY_TIMEOUTS: u32 = 12;
+
+/// A request that counts towards the limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ticket {
+    priority: Priority,
+    round_trip: u64,
+    started: Instant,
+}
 
 #[derive(Debug)]
 pub(super) struct Window {
     limit: f64,
-    /// The attempts in progress, by [`Priority`]. The limit applies to each number separately.
-    in_use: [u32; 2],
-    /// The most attempts of one priority that were in progress since the last adjustment.
+    /// The requests in progress, by [`Priority`].
+    in_use: [u32; Priority::ALL.len()],
+    /// The number of the current round trip. It ends with a cut, or with the response to a request that started in it.
+    round_trip: u64,
+    /// The round trip that followed the last cut. Earlier requests say nothing about the reduced limit.
+    first_after_cut: u64,
+    /// The most requests that were in progress during the current round trip.
     peak: u32,
-    last_start: Instant,
-    /// Only a request that was sent at this time or later shows the effect of the current limit.
-    adjusted_at: Instant,
-    /// When a round trip last found a queue on the servers.
-    queued_at: Instant,
-    /// When the servers were last slow or unavailable, or a call was waiting.
+    /// How many requests have timed out during the current round trip.
+    timeouts: u32,
+    /// When a request last timed out, or was still overdue.
+    pub(super) timed_out_at: Option<Instant>,
+    /// When the servers were last slow or unavailable, or a request was waiting.
     needed_at: Instant,
-    /// The [queueing](Sample::queueing) of the last round trip.
-    last_queueing: f64,
-    /// Whether this process has stalled since the last adjustment.
-    has_stalled: bool,
-    /// How often the servers have become slow since they were last healthy.
+    /// How often the servers have begun to time out since they were last healthy, and when they last did.
     episodes: u32,
+    episode_at: Instant,
 }
 
 impl Window {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            limit: MAX_LIMIT,
-            in_use: [0; 2],
+            limit: MAX_LIMIT.into(),
+            in_use: Default::default(),
+            round_trip: 1,
+            first_after_cut: 0,
             peak: 0,
-            last_start: now,
-            adjusted_at: now,
-            queued_at: now,
+            timeouts: 0,
+            timed_out_at: None,
             needed_at: now,
-            last_queueing: 0.0,
-            has_stalled: false,
             episodes: 0,
+            episode_at: now,
         }
     }
 
-    pub(super) fn start(&mut self, priority: Priority, now: Instant) {
-        let in_use = &mut self.in_use[priority as usize];
-        *in_use += 1;
-        self.peak = self.peak.max(*in_use);
-        self.last_start = now;
+    pub(super) fn start(&mut self, priority: Priority, now: Instant) -> Ticket {
+        self.in_use[priority as usize] += 1;
+        self.peak = self.peak.max(self.total());
+        Ticket {
+            priority,
+            round_trip: self.round_trip,
+            started: now,
+        }
     }
 
-    pub(super) fn finish(&mut self, priority: Priority) {
-        self.in_use[priority as usize] -= 1;
+    pub(super) fn finish(&mut self, ticket: Ticket) {
+        self.in_use[ticket.priority as usize] -= 1;
     }
 
     pub(super) fn in_use(&self, priority: Priority) -> u32 {
@@ -88,107 +92,92 @@ impl Window {
     }
 
     pub(super) fn is_reduced(&self) -> bool {
-        self.limit < MAX_LIMIT
+        self.limit < MAX_LIMIT.into()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        f64::from(self.total() + 1) > self.limit
     }
 
     pub(super) fn is_overloaded(&self) -> bool {
-        self.episodes >= EPISODES_FOR_OVERLOAD && self.last_queueing >= IDLE_QUEUEING
+        self.episodes >= EPISODES_FOR_OVERLOAD
     }
 
-    /// Whether an attempt may start now.
-    pub(super) fn has_room(&self, priority: Priority, load: &Load) -> bool {
-        let needed = f64::from(self.in_use(priority) + 1);
-        if load.is_outage() {
-            // The attempt fails without reaching a majority, and an outage must be reported promptly.
-            return needed <= MAX_LIMIT;
+    /// Records the servers' state, and forgets congestion that has ended.
+    pub(super) fn observe(&mut self, load: &Load, has_waiters: bool) {
+        if load.lag == Lag::Behind {
+            self.timed_out_at = Some(load.now);
         }
-        if load.is_behind() {
-            return false;
+        if !self.is_reduced() {
+            return;
         }
-        if needed <= self.limit {
-            return true;
-        }
-        // This also keeps futures that are no longer polled from holding all slots of a small window.
-        let waited = load.now.saturating_duration_since(self.last_start);
-        needed <= MAX_LIMIT && waited.mul_f64(self.limit.min(1.0)) >= load.target()
-    }
-
-    /// Records that this process has stalled, which may be the reason why the current round trip is slow.
-    pub(super) fn record_stall(&mut self) {
-        self.has_stalled = true;
-    }
-
-    /// Updates the limit from the servers' state.
-    pub(super) fn update(&mut self, load: &Load, has_waiters: bool) {
-        if has_waiters || load.is_outage() {
+        if has_waiters || load.lag != Lag::CaughtUp {
             self.needed_at = load.now;
         }
-        if self.episodes > 0 && is_forgotten(self.queued_at, load) {
+        if load.has_passed(MEMORY_TIMEOUTS, self.episode_at) {
             self.episodes = 0;
         }
-        if self.is_reduced() && is_forgotten(self.needed_at, load) {
-            self.limit = MAX_LIMIT;
-            self.adjusted_at = load.now;
-        }
-        if let Some(sample) = load.sample_since(self.adjusted_at) {
-            self.adjust(sample, has_waiters, load.now);
-        }
-        if !load.is_outage() && load.is_behind() {
-            // Give up the unused part of the limit, or all waiting attempts would start when the servers catch up.
-            self.limit = self.limit.min(self.peak.max(1).into());
-            self.needed_at = load.now;
+        if load.has_passed(MEMORY_TIMEOUTS, self.needed_at) {
+            self.limit = MAX_LIMIT.into();
         }
     }
 
-    fn adjust(&mut self, sample: Sample, has_waiters: bool, now: Instant) {
-        let is_slow = sample.queueing > 1.0;
-        if is_slow {
-            self.cut(sample, now);
-            let is_new_episode = self.last_queueing <= 1.0;
-            if is_new_episode && has_waiters && !self.has_stalled {
-                self.episodes = self.episodes.saturating_add(1);
-            }
-        } else if f64::from(self.peak + 1) > self.limit {
-            self.raise(sample);
+    /// Records that a majority has responded in time.
+    pub(super) fn record_response(&mut self, ticket: Ticket) {
+        if ticket.round_trip < self.round_trip {
+            return;
         }
-        if sample.queueing >= IDLE_QUEUEING {
-            self.queued_at = now;
+        if f64::from(self.peak + 1) > self.limit {
+            self.raise();
         }
-        self.last_queueing = sample.queueing;
-        self.has_stalled = false;
-        self.adjusted_at = now;
-        self.peak = self.in_use[0].max(self.in_use[1]);
+        self.begin_round_trip();
     }
 
-    fn cut(&mut self, sample: Sample, now: Instant) {
-        let share = sample.queueing.recip().min(MILDEST_CUT);
-        self.limit = if self.limit > 1.0 {
-            // Cutting the part of the limit that was not in use would have no effect.
-            (self.limit.min(self.peak.into()) * share).max(1.0)
-        } else if sample.has_timed_out && !self.is_overloaded() {
-            // Spacing out attempts that only time out would delay the errors, and the first call after a recovery.
-            self.limit
-        } else {
-            (self.limit * share.max(DEEPEST_CUT_BELOW_ONE)).max(MIN_LIMIT)
-        };
-        self.needed_at = now;
+    /// Records that a request got no majority. That only matters if it timed out on servers that are available.
+    pub(super) fn record_failure(&mut self, ticket: Ticket, load: &Load, has_waiters: bool) {
+        if load.lag == Lag::Unavailable || !load.has_passed(1, ticket.started) {
+            return;
+        }
+        self.timed_out_at = Some(load.now);
+        self.needed_at = load.now;
+        if ticket.round_trip < self.first_after_cut {
+            return;
+        }
+        self.timeouts += 1;
+        // Cutting the part of the limit that was not in use would have no effect.
+        let used = self.limit.min(self.peak.into());
+        if f64::from(self.timeouts) < used * TIMEOUT_SHARE {
+            return;
+        }
+        let had_recovered = self.round_trip > self.first_after_cut;
+        if had_recovered && has_waiters {
+            self.episodes = self.episodes.saturating_add(1);
+            self.episode_at = load.now;
+        }
+        self.limit = (used / 2.0).max(1.0);
+        self.begin_round_trip();
+        self.first_after_cut = self.round_trip;
     }
 
-    fn raise(&mut self, sample: Sample) {
-        // Overloaded servers are idle only for a moment, after the whole fleet has cut its limits.
-        let is_idle = sample.queueing < IDLE_QUEUEING && self.episodes < EPISODES_FOR_OVERLOAD;
-        let step = if is_idle {
-            self.limit
-        } else {
+    fn raise(&mut self) {
+        let step = if self.is_overloaded() {
             GROWTH * self.limit.sqrt()
+        } else {
+            self.limit
         };
-        self.limit = (self.limit + step).min(MAX_LIMIT);
+        self.limit = (self.limit + step).min(MAX_LIMIT.into());
         if !self.is_reduced() {
             self.episodes = 0;
         }
     }
-}
 
-fn is_forgotten(event: Instant, load: &Load) -> bool {
-    load.now.saturating_duration_since(event) > load.node_timeout.saturating_mul(MEMORY_TIMEOUTS)
+    fn begin_round_trip(&mut self) {
+        self.round_trip += 1;
+        self.peak = self.total();
+        self.timeouts = 0;
+    }
+
+    fn total(&self) -> u32 {
+        self.in_use.iter().sum()
+    }
 }

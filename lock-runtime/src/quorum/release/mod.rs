@@ -1,8 +1,9 @@
 //! Releases a lock on the nodes.
 //!
 //! A release is queued synchronously, behind the request for the lock, so it can start from `Drop`. Waiting for the
-//! responses is optional. During a burst, releases wait in a [`backlog`], and [`retries`] resends those that fail. Both
-//! run on the manager's thread, and keep it alive even if the manager is dropped.
+//! responses is optional. Releases are [held back](held_back) while the servers are timing out, and wait in a
+//! [`backlog`] during a burst. [`retries`] resends those that fail. All three run on the manager's thread, and keep it
+//! alive even if the manager is dropped.
 //!
 //! A node whose rejection the round has counted is skipped, unless there is a record to store. With `hold_at_least`,
 //! a release shortens the key's TTL instead of deleting the key. If a newer server's native command does not delete the
@@ -10,17 +11,20 @@
 
 pub(super) mod background;
 mod backlog;
+mod held_back;
 pub(super) mod other_processes;
 mod retries;
 
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use smallvec::SmallVec;
 use tokio::time::timeout;
 
 use super::Quorum;
+use super::admission::{Priority, Slot};
 use super::replies::{Collector, Inbox, Reply, count};
 use super::rules::votes::majority;
 use crate::error::{NodeVote, Vote};
@@ -28,8 +32,10 @@ use crate::key::LockKey;
 use crate::node::Kept;
 use crate::node::{Action, Answer, NodeCommand, NodeError, Ownership};
 use crate::telemetry::CallMetrics;
+use crate::util::mutex::Locked;
 
 pub(super) use backlog::Backlogs;
+pub(super) use held_back::HeldBack;
 pub(super) use retries::Retries;
 
 /// A handle to a release in progress. Dropping the handle does not cancel the release.
@@ -42,6 +48,31 @@ struct ReleaseCollector {
     /// How much this release counts towards windows and limits: 1, plus 1 for each KiB of its record.
     weight: usize,
     is_in_background: AtomicBool,
+    /// Held from when the release is sent until a majority has responded.
+    slot: Mutex<Option<Slot>>,
+    responses: AtomicUsize,
+}
+
+/// A release, and the nodes to which it has yet to be sent.
+#[derive(Debug)]
+struct Unsent {
+    inbox: Arc<Inbox<ReleaseCollector>>,
+    nodes: SmallVec<[usize; 5]>,
+}
+
+impl Unsent {
+    fn send(self, slot: Option<Slot>) {
+        let collector = &self.inbox.collector;
+        *collector.slot.locked() = slot;
+        let request = collector.releasing.request(false);
+        for node in self.nodes {
+            collector
+                .releasing
+                .quorum
+                .backlogs
+                .send(node, &self.inbox, &request);
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -72,30 +103,33 @@ impl Release {
     /// Sends the release to the nodes that may have the lock, or to all nodes if it stores a record.
     pub(super) fn start(releasing: Releasing) -> Self {
         let quorum = Arc::clone(&releasing.quorum);
-        let request = releasing.request(false);
-        let weight = match &request.action {
-            Action::Release {
-                record: Some(kept), ..
-            } => 1 + kept.bytes() / 1024,
-            _ => 1,
-        };
+        let record = releasing.success.as_ref();
+        let weight = 1 + record.map_or(0, |success| success.kept.bytes() / 1024);
         let inbox = Inbox::new(
             quorum.nodes.len(),
             ReleaseCollector {
                 releasing,
                 weight,
                 is_in_background: AtomicBool::new(false),
+                slot: Mutex::default(),
+                responses: AtomicUsize::new(0),
             },
         );
         let Releasing { owner, success, .. } = &inbox.collector.releasing;
-        let mut was_sent = false;
-        for node in inbox.mark_pending(|node, _| success.is_some() || owner.sent_to.contains(node))
-        {
-            quorum.backlogs.send(node, &inbox, &request);
-            was_sent = true;
-        }
-        if !was_sent {
+        let nodes = inbox.mark_pending(|node, _| success.is_some() || owner.sent_to.contains(node));
+        let unsent = Unsent {
+            inbox: Arc::clone(&inbox),
+            nodes: nodes.collect(),
+        };
+        let shard = quorum.shard("", &owner.key);
+        if unsent.nodes.is_empty() {
             ReleaseCollector::all_answered(&inbox);
+        } else if !inbox.collector.releasing.may_be_held_back() {
+            unsent.send(Some(quorum.force_slot(shard, Priority::Release)));
+        } else if let Some(slot) = quorum.try_slot(shard, Priority::Release) {
+            unsent.send(Some(slot));
+        } else {
+            quorum.held_back.add(unsent, shard);
         }
         Self(inbox)
     }
@@ -150,6 +184,18 @@ fn was_lost(replies: &[Reply]) -> bool {
     lost > replies.len() - majority(replies.len())
 }
 
+impl ReleaseCollector {
+    fn free_slot(&self, has_majority: bool) {
+        let slot = self.slot.locked().take();
+        // A failed round's release may go to a minority, so its outcome says nothing about the servers.
+        if let Some(slot) = slot
+            && self.releasing.was_granted
+        {
+            slot.finish(has_majority);
+        }
+    }
+}
+
 impl Collector for ReleaseCollector {
     fn is_enough(&self, replies: &[Reply]) -> bool {
         is_confirmed(replies) || was_lost(replies)
@@ -160,6 +206,9 @@ impl Collector for ReleaseCollector {
         quorum.backlogs.answered(node, self.weight);
         if answer.is_ok() {
             quorum.lifecycle.count_executed_release();
+            if self.responses.fetch_add(1, Ordering::Relaxed) + 1 == quorum.majority() {
+                self.free_slot(true);
+            }
         }
         if let Ok(Answer::Released { others_wait }) = answer {
             quorum.other_processes.record(key, node, *others_wait);
@@ -170,6 +219,7 @@ impl Collector for ReleaseCollector {
     }
 
     fn all_answered(inbox: &Arc<Inbox<Self>>) {
+        inbox.collector.free_slot(false);
         let Releasing {
             quorum,
             released_by,
@@ -241,6 +291,13 @@ impl Quorum {
 }
 
 impl Releasing {
+    /// Whether admission control may delay this release. A record must be stored before its lock expires, or the work
+    /// could be repeated, and `hold_at_least` may have to extend the lock. A failed round's key is needed for the next
+    /// round.
+    fn may_be_held_back(&self) -> bool {
+        self.was_granted && self.success.is_none() && self.keep_until.is_none()
+    }
+
     fn request(&self, is_retry: bool) -> Arc<NodeCommand> {
         let now = || self.quorum.runtime.now();
         let keep = self
@@ -265,8 +322,11 @@ impl Releasing {
             Some(Ok(Answer::Released { .. })) => Some(Vote::Released),
             Some(Ok(_)) => Some(Vote::NotOurs),
             Some(Err(error)) => Some(Vote::from(error)),
-            None if self.owner.sent_to.contains(node) => None,
-            None => Some(Vote::Failed(NOT_GRANTED_REASON.into())),
+            None if !self.owner.sent_to.contains(node) => {
+                Some(Vote::Failed(NOT_GRANTED_REASON.into()))
+            }
+            None if was_lost(replies) => None,
+            None => Some(Vote::Failed(held_back::REASON.into())),
         })
     }
 }

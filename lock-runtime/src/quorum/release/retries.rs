@@ -2,7 +2,8 @@
 //! release that stores a record is retried for longer.
 //!
 //! One task per node sends one [window](crate::quorum::window) at a time, so a node that is down costs little even if
-//! many releases are queued for it.
+//! many releases are queued for it. While admission control limits the requests, releases without a record start with
+//! a small window, which doubles as long as the node confirms them all.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -10,11 +11,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::sleep;
 
 use super::ReleaseCollector;
-use crate::node::ReplyTo;
+use crate::node::{Answer, NodeError, ReplyTo};
 use crate::quorum::capacity::MAX_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, window};
@@ -24,11 +25,16 @@ use crate::util::time::Backoff;
 /// The maximum number of retried releases that only deliver a record, because their lock is already released.
 const MAX_RECORDS: usize = 1 << 10;
 
+/// The first window for releases without a record, if the servers are timing out.
+const MIN_LIMIT: usize = 2;
+
 /// The minimum and maximum backoff between retries.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
 
 /// How long a release with a record is retried, as a multiple of the lock's TTL.
 const RECORD_RETRY_TTL_FACTOR: u32 = 4;
+
+type Response = oneshot::Receiver<Result<Answer, NodeError>>;
 
 #[derive(Debug)]
 pub(in crate::quorum) struct Retries {
@@ -43,8 +49,24 @@ pub(in crate::quorum) struct Retries {
 
 #[derive(Debug, Default)]
 struct Queue {
-    retries: VecDeque<Arc<Retry>>,
+    /// The releases that store a record. They have their own queue, so that they never wait behind limited ones.
+    records: VecDeque<Arc<Retry>>,
+    plain: VecDeque<Arc<Retry>>,
     has_task: bool,
+}
+
+impl Queue {
+    fn push(&mut self, retry: Arc<Retry>) {
+        match retry.release.collector.releasing.success {
+            Some(_) => self.records.push_back(retry),
+            None => self.plain.push_back(retry),
+        }
+    }
+
+    fn remove_expired(&mut self, now: Instant) {
+        self.records.retain(|retry| now < retry.expires);
+        self.plain.retain(|retry| now < retry.expires);
+    }
 }
 
 /// A release being retried, shared by the queues of the nodes that still need it. Dropping it ends the retry.
@@ -107,13 +129,14 @@ impl Retries {
         }
         for &node in nodes {
             let mut queue = self.nodes[node].locked();
-            queue.retries.push_back(Arc::clone(&retry));
+            queue.push(Arc::clone(&retry));
             let had_task = mem::replace(&mut queue.has_task, true);
             drop(queue);
             if !had_task {
                 let task = Task {
                     quorum: Arc::clone(quorum),
                     node,
+                    limit: MIN_LIMIT,
                     is_done: false,
                 };
                 quorum.runtime.spawn(task.run());
@@ -162,6 +185,8 @@ impl Drop for Retry {
 struct Task {
     quorum: Arc<Quorum>,
     node: usize,
+    /// How many releases without a record may be sent at a time while the servers are timing out.
+    limit: usize,
     is_done: bool,
 }
 
@@ -171,15 +196,12 @@ impl Task {
         while !self.is_done {
             sleep(backoff.next()).await;
             let now = self.quorum.runtime.now();
-            self.queue()
-                .locked()
-                .retries
-                .retain(|retry| now < retry.expires);
+            self.queue().locked().remove_expired(now);
             while self.send_window().await {
                 backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
             }
             let mut queue = self.quorum.retries.nodes[self.node].locked();
-            self.is_done = queue.retries.is_empty();
+            self.is_done = queue.records.is_empty() && queue.plain.is_empty();
             if self.is_done {
                 *queue = Queue::default();
             }
@@ -187,12 +209,35 @@ impl Task {
     }
 
     /// Sends one window of releases, and requeues those that fail. Returns whether the node confirmed any.
-    async fn send_window(&self) -> bool {
+    async fn send_window(&mut self) -> bool {
+        let mut sent = self.send_from(|queue| queue.records.pop_front(), usize::MAX);
+        sent.extend(self.send_from(|queue| queue.plain.pop_front(), self.limit));
+        let count = sent.len();
+        let mut confirmed = 0;
+        for (retry, answer) in sent {
+            if let Ok(Ok(_)) = answer.await {
+                self.confirm(&retry);
+                confirmed += 1;
+            } else {
+                self.queue().locked().push(retry);
+            }
+        }
+        let next = if confirmed == count { 2 * count } else { 0 };
+        self.limit = next.max(MIN_LIMIT);
+        confirmed > 0
+    }
+
+    /// Sends up to one window from one of the queues, but stops at `limit` if the servers are timing out.
+    fn send_from(
+        &self,
+        pop: fn(&mut Queue) -> Option<Arc<Retry>>,
+        limit: usize,
+    ) -> Vec<(Arc<Retry>, Response)> {
         let mut sent = Vec::new();
         let mut room = window(self.quorum.node_timeout);
         let now = self.quorum.runtime.now();
         while room > 0 {
-            let Some(retry) = self.queue().locked().retries.pop_front() else {
+            let Some(retry) = pop(&mut self.queue().locked()) else {
                 break;
             };
             if now < retry.expires {
@@ -207,19 +252,13 @@ impl Task {
                 room = room.saturating_sub(*weight);
                 let (reply, answer) = ReplyTo::future(self.node);
                 self.quorum.nodes[self.node].send(&releasing.request(true), reply);
-                sent.push((retry, answer));
+                sent.push((Arc::clone(&retry), answer));
+                if sent.len() >= limit && self.quorum.is_congested(&releasing.owner.key) {
+                    break;
+                }
             }
         }
-        let mut has_confirmed = false;
-        for (retry, answer) in sent {
-            if let Ok(Ok(_)) = answer.await {
-                self.confirm(&retry);
-                has_confirmed = true;
-            } else {
-                self.queue().locked().retries.push_back(retry);
-            }
-        }
-        has_confirmed
+        sent
     }
 
     fn confirm(&self, retry: &Retry) {

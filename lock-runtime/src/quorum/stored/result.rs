@@ -51,7 +51,7 @@ impl Quorum {
             request.result_limit = Some(ResultLimit::new(ResultLimit::SMALL_BYTES.max(large)));
             let bytes = self.pacing.reserve_bytes(request.origin, large).await;
             let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&request.key))?;
-            let _slot = self.begin_attempt(&request).await?;
+            let slot = self.begin_attempt(&request).await?;
             request.has_priority = true;
             let outcome = match request.lookup {
                 Some(Lookup::Result(ResultLookup::First { .. })) => {
@@ -59,6 +59,9 @@ impl Quorum {
                 }
                 _ => self.dispatch(&request, strategy).await,
             };
+            if request.large_result().is_none() {
+                slot.finish_attempt(&outcome);
+            }
             match (outcome, request.large_result()) {
                 (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
                 // Writing the result back needs a fencing token, so release the lock and retry with one.

@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 use redis::{ErrorKind, RedisError, RedisResult, Value};
 use tokio::time::Instant;
 
-use super::{Caller, Outbox, Pending, Shared};
+use super::{Caller, Outbox, Shared};
 use crate::node::Action;
 
 pub(super) struct InFlight {
     shared: Arc<Shared>,
     /// The callers awaiting a response, in the order of their commands.
-    callers: VecDeque<Pending>,
+    callers: VecDeque<Caller>,
     /// The number of callers at the front that need no further deadline check, because they have no deadline or have
     /// already timed out.
     checked: usize,
@@ -24,7 +24,7 @@ pub(super) struct InFlight {
     /// The responses collected so far for the first caller, if it expects several.
     answers: Vec<Value>,
     /// True until the connection's first caller, the handshake, has received all its responses.
-    is_handshake: bool,
+    pub(super) is_handshake: bool,
 }
 
 impl InFlight {
@@ -59,7 +59,7 @@ impl InFlight {
         if self
             .callers
             .front()
-            .is_some_and(|first| self.answers.len() + 1 < first.caller.answers())
+            .is_some_and(|first| self.answers.len() + 1 < first.answers())
         {
             self.answers.push(value);
             return Ok(());
@@ -70,14 +70,10 @@ impl InFlight {
             self.shared.has_overdue.store(false, Ordering::Relaxed);
         }
         self.overdue = self.overdue.saturating_sub(1);
-        let caller = self.callers.pop_front().map(|first| first.caller);
-        // A batch is answered only after it was written, and by then the task has taken all of its callers.
-        if self.callers.front().is_none_or(|next| next.starts_batch) {
-            self.shared.lag.record_response(std::time::Instant::now());
-            self.shared
-                .in_flight
-                .store(self.callers.len(), Ordering::Release);
-        }
+        let caller = self.callers.pop_front();
+        self.shared
+            .in_flight
+            .store(self.callers.len(), Ordering::Release);
         if let Some(result_bytes @ 1..) = caller.as_ref().map(Caller::result_bytes) {
             self.shared
                 .result_bytes
@@ -107,26 +103,21 @@ impl InFlight {
     }
 
     /// Fails the lock requests that have missed their deadline, and returns the next deadline. All requests have the
-    /// same timeout, so deadlines are checked in queue order.
+    /// same timeout, so deadlines are checked in queue order. A renewal is only marked as overdue, because its late
+    /// response still counts.
     pub(super) fn fail_overdue(&mut self, now: Instant) -> Option<Instant> {
-        while let Some(Pending { caller, .. }) = self.callers.get_mut(self.checked) {
-            if let Caller::Lock(_, queued) = caller {
+        while let Some(caller) = self.callers.get_mut(self.checked) {
+            if let Caller::Lock(server, queued) = caller {
                 let deadline = queued.request.deadline;
                 if deadline.at() > now {
                     return Some(deadline.at());
                 }
-                let is_release = matches!(queued.request.action, Action::Release { .. });
-                let release =
-                    is_release.then(|| (Arc::clone(&queued.request.owner), queued.reply.node()));
-                let placeholder = Caller::Discard {
-                    answers: caller.answers(),
-                    result_bytes: caller.result_bytes(),
-                    release,
-                };
                 self.overdue = self.checked + 1;
                 self.shared.has_overdue.store(true, Ordering::Relaxed);
-                if let Caller::Lock(server, queued) = mem::replace(caller, placeholder) {
-                    server.read(queued, Err(deadline.missed()));
+                if !queued.request.is_renewal() {
+                    time_out(caller);
+                } else if !mem::replace(&mut queued.is_overdue, true) {
+                    server.record_timeout(queued);
                 }
             }
             self.checked += 1;
@@ -152,9 +143,28 @@ impl InFlight {
         outbox.socket = None;
         let queued = mem::take(&mut outbox.callers);
         drop(outbox);
-        for pending in self.callers.drain(..).chain(queued) {
-            pending.caller.fail(error);
+        for caller in self.callers.drain(..).chain(queued) {
+            caller.fail(error);
         }
+    }
+}
+
+/// Fails a lock request, and leaves a placeholder for its responses.
+fn time_out(caller: &mut Caller) {
+    let release = match caller {
+        Caller::Lock(_, queued) if matches!(queued.request.action, Action::Release { .. }) => {
+            Some((Arc::clone(&queued.request.owner), queued.reply.node()))
+        }
+        _ => None,
+    };
+    let placeholder = Caller::Discard {
+        answers: caller.answers(),
+        result_bytes: caller.result_bytes(),
+        release,
+    };
+    if let Caller::Lock(server, queued) = mem::replace(caller, placeholder) {
+        let timeout = queued.request.deadline.missed();
+        server.read(queued, Err(timeout));
     }
 }
 

@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::commands::encoder::Packed;
-use crate::node::{Action, Lag, LagMeter, NodeCommand, NodeError, Ownership, ReplyTo};
+use crate::node::{Action, Lag, NodeCommand, NodeError, Ownership, ReplyTo};
 use crate::util::mutex::Locked;
 
 pub(crate) use address::Address;
@@ -85,6 +85,8 @@ pub(super) struct Timeouts {
     pub(super) silent: Duration,
     /// After this long without an expected response, the connection is closed.
     pub(super) closed: Duration,
+    /// Replaces `closed` until the handshake is done.
+    pub(super) closed_in_handshake: Duration,
 }
 
 /// Handles the responses to lock requests. The connection's task calls these methods, so they must not block.
@@ -92,6 +94,9 @@ pub(super) trait ReadAnswer: Send + Sync {
     fn read(self: Arc<Self>, request: QueuedRequest, answer: Result<Value, NodeError>);
 
     fn read_pair(self: Arc<Self>, request: QueuedRequest, answers: [Value; 2]);
+
+    /// Records that a renewal has missed its deadline. Its response is still read when it arrives.
+    fn record_timeout(&self, request: &QueuedRequest);
 }
 
 /// A lock request awaiting its response, with the details of how it was sent.
@@ -110,6 +115,8 @@ pub(super) struct QueuedRequest {
     pub(super) declares_waiters: bool,
     /// Whether the request is sent as two commands, and so expects two responses.
     pub(super) is_pair: bool,
+    /// Whether this is a renewal that has already been recorded as a timeout.
+    pub(super) is_overdue: bool,
 }
 
 /// A handle for queueing commands. Clones share the same connection.
@@ -124,10 +131,7 @@ struct Shared {
     is_closed: AtomicBool,
     /// Whether a request has timed out, and its response is still outstanding.
     has_overdue: AtomicBool,
-    /// Times each [batch](Pending::starts_batch) as one request, from its first command until its last response.
-    lag: LagMeter,
-    /// The number of callers that the task has taken from the outbox and that still await a response. It is updated
-    /// after each batch and at the end of each poll.
+    /// The number of callers that the task has taken from the outbox and that still await a response.
     in_flight: AtomicUsize,
     /// An upper bound on the bytes of large stored results that are still outstanding. Once it reaches
     /// [`MAX_PENDING_RESULT_BYTES`], further requests for such results are rejected.
@@ -139,7 +143,7 @@ struct Outbox {
     /// The encoded commands waiting to be written.
     bytes: Vec<u8>,
     /// The callers that the task has not taken yet, in the order of the commands.
-    callers: VecDeque<Pending>,
+    callers: VecDeque<Caller>,
     /// A non-blocking duplicate of the socket, which lets callers write directly.
     socket: Option<TcpStream>,
     /// When a caller last wrote directly to the socket. The task takes this value to measure how long the server has
@@ -152,13 +156,6 @@ struct Outbox {
     expects_burst: bool,
     /// Why the connection was closed.
     closed: Option<RedisError>,
-}
-
-/// A caller that awaits a response.
-struct Pending {
-    caller: Caller,
-    /// Whether this is the first command of a batch: the commands that accumulate in the outbox and are written together.
-    starts_batch: bool,
 }
 
 enum Caller {
@@ -185,10 +182,7 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let shared = Arc::new(Shared {
-            lag: LagMeter::new(timeouts.request),
-            ..Shared::default()
-        });
+        let shared = Arc::new(Shared::default());
         let driver = task::run(socket, Arc::clone(&shared), timeouts, on_push);
         (Self(shared), driver)
     }
@@ -234,22 +228,22 @@ impl Connection {
         }
         let mut needs_task = outbox.bytes.is_empty();
         if request.is_asking {
-            let starts_batch = self.0.add_command(&mut outbox, b"*1\r\n$6\r\nASKING\r\n");
+            outbox.bytes.extend_from_slice(b"*1\r\n$6\r\nASKING\r\n");
             let asking = Caller::Discard {
                 answers: 1,
                 result_bytes: 0,
                 release: None,
             };
-            outbox.add_caller(asking, starts_batch);
+            outbox.callers.push_back(asking);
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
         let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
-        let starts_batch = self.0.add_command(&mut outbox, command);
+        outbox.bytes.extend_from_slice(command);
         if before == 0 && needs_task && !outbox.expects_burst && outbox.write() {
             needs_task = !outbox.has_timer;
         }
         // This can follow the write, because the task locks the outbox before it handles the response.
-        outbox.add_caller(Caller::Lock(server, request), starts_batch);
+        outbox.callers.push_back(Caller::Lock(server, request));
         drop(outbox);
         if needs_task {
             self.0.driver.wake();
@@ -284,10 +278,11 @@ impl Connection {
             drop(outbox);
             let _ = sender.send(Err(error));
         } else {
-            let starts_batch = self.0.add_command(&mut outbox, packed);
-            outbox.add_caller(Caller::Commands(sender, count), starts_batch);
+            let is_idle = outbox.bytes.is_empty();
+            outbox.bytes.extend_from_slice(packed);
+            outbox.callers.push_back(Caller::Commands(sender, count));
             drop(outbox);
-            if starts_batch {
+            if is_idle {
                 self.0.driver.wake();
             }
         }
@@ -304,9 +299,14 @@ impl Connection {
         self.0.has_overdue.load(Ordering::Relaxed)
     }
 
-    /// Returns how far the server is behind, or `None` if the connection is silent.
-    pub(super) fn lag(&self) -> Option<Lag> {
-        (!self.is_silent()).then(|| self.0.lag.read())
+    pub(super) fn lag(&self) -> Lag {
+        if self.is_silent() {
+            Lag::Unavailable
+        } else if self.has_overdue() {
+            Lag::Behind
+        } else {
+            Lag::CaughtUp
+        }
     }
 
     /// Returns whether the connection is closed. The flag is set before any request fails for that reason.
@@ -322,11 +322,6 @@ pub(super) fn failure(error: &RedisError) -> NodeError {
     } else {
         NodeError::unreachable(text(error))
     }
-}
-
-/// Bypasses tokio's clock, which may differ between the caller's runtime and the manager's.
-fn now() -> std::time::Instant {
-    std::time::Instant::now()
 }
 
 fn closed() -> RedisError {
@@ -366,29 +361,12 @@ impl Shared {
         self.outbox.locked()
     }
 
-    /// Appends a command to the outbox, and returns whether it starts a batch.
-    fn add_command(&self, outbox: &mut Outbox, command: &[u8]) -> bool {
-        let starts_batch = outbox.bytes.is_empty();
-        if starts_batch {
-            self.lag.record_request(now());
-        }
-        outbox.bytes.extend_from_slice(command);
-        starts_batch
-    }
-
     fn unanswered(&self, outbox: &Outbox) -> usize {
         outbox.callers.len() + self.in_flight.load(Ordering::Acquire)
     }
 }
 
 impl Outbox {
-    fn add_caller(&mut self, caller: Caller, starts_batch: bool) {
-        self.callers.push_back(Pending {
-            caller,
-            starts_batch,
-        });
-    }
-
     /// Returns an error if the connection is closed or its backlog has reached the given limits.
     fn admission_error(&self, limits: Limits, unanswered: usize) -> Option<RedisError> {
         let is_full = unanswered >= limits.commands || self.bytes.len() >= limits.bytes;
@@ -404,7 +382,8 @@ impl Outbox {
         };
         let written = socket.write(&self.bytes).unwrap_or(0);
         self.bytes.drain(..written);
-        self.written_at = Some(now().into());
+        // Bypass tokio's clock, which may differ between the caller's runtime and the manager's.
+        self.written_at = Some(std::time::Instant::now().into());
         self.bytes.is_empty()
     }
 }

@@ -143,13 +143,18 @@ where
             let now = Instant::now();
             let deadline = self.in_flight.fail_overdue(now);
             let silent = now.saturating_duration_since(since);
-            if silent >= self.timeouts.closed {
+            let closed = if self.in_flight.is_handshake {
+                self.timeouts.closed_in_handshake
+            } else {
+                self.timeouts.closed
+            };
+            if silent >= closed {
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, SILENT).into());
             }
             let is_silent = silent >= self.timeouts.silent;
             self.shared.is_silent.store(is_silent, Ordering::Relaxed);
             let next = if is_silent {
-                self.timeouts.closed
+                closed
             } else {
                 self.timeouts.silent
             };

@@ -9,6 +9,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     request: Duration::from_secs(1),
     silent: Duration::from_secs(1),
     closed: Duration::from_secs(4),
+    closed_in_handshake: Duration::from_secs(4),
 };
 
 /// Returns a connection and the server's end of its in-memory stream.
@@ -291,28 +292,33 @@ impl ReadAnswer for Ignore {
     fn read(self: Arc<Self>, _: QueuedRequest, _: Result<Value, NodeError>) {}
 
     fn read_pair(self: Arc<Self>, _: QueuedRequest, _: [Value; 2]) {}
+
+    fn record_timeout(&self, _: &QueuedRequest) {}
 }
 
-fn queue_release(connection: &Connection, is_asking: bool) {
-    let owner = testing::owner("k");
-    let action = testing::release(&owner, None).action.clone();
+fn queue(connection: &Connection, like: &NodeCommand) {
     let request = QueuedRequest {
-        request: NodeCommand::new(&owner, action, Deadline::within(TIMEOUTS.request)),
+        request: NodeCommand::new(
+            &like.owner,
+            like.action.clone(),
+            Deadline::within(TIMEOUTS.request),
+        ),
         reply: ReplyTo::future(0).0,
-        is_asking,
+        is_asking: false,
         is_final: true,
         sends_source: false,
         declares_waiters: true,
         is_pair: false,
+        is_overdue: false,
     };
     let mut command = Packed::default();
-    command.command("RELEASE");
+    command.command("REQUEST");
     connection.request(Arc::new(Ignore), request, Some(&command));
 }
 
 /// Queues a lock request, and returns whether it was written directly, before the connection's task could run.
 fn is_written_by_its_caller(connection: &Connection) -> bool {
-    queue_release(connection, false);
+    queue(connection, &testing::release(&testing::owner("k"), None));
     connection.0.outbox().bytes.is_empty()
 }
 
@@ -343,61 +349,27 @@ async fn a_caller_writes_to_an_idle_socket_unless_many_callers_are_about_to_foll
         let last = connection.send(&ask("PING"));
         server.write_all(b":1\r\n:1\r\n:1\r\n").await.expect("open");
         last.await.expect("an answer");
-        assert_eq!(connection.0.lag.read().oldest, None);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_is_timed_from_its_first_command_until_its_last_response() {
-    let (connection, mut server) = connected();
-    let lag = || connection.0.lag.read();
-    let first = connection.send(&ask("FIRST"));
-    let sent = lag().oldest.expect("a response is outstanding");
-    queue_release(&connection, true);
-    let last = connection.send(&ask("LAST"));
-    received(&mut server, "LAST").await;
-    let between = now();
-    let next_batch = connection.send(&ask("NEXT"));
-
-    server.write_all(b":1\r\n").await.expect("open");
-    first.await.expect("a response");
-    assert_eq!(lag().oldest, Some(sent));
-    assert!(lag().latest.is_none());
-
-    let rest = b"+OK\r\n:1\r\n:1\r\n";
-    server.write_all(rest).await.expect("open");
-    last.await.expect("a response");
-    assert_eq!(lag().latest.map(|latest| latest.sent), Some(sent));
-    assert!(lag().oldest >= Some(between));
-
-    server.write_all(b":1\r\n").await.expect("open");
-    next_batch.await.expect("a response");
-    assert_eq!(lag().oldest, None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn batches_that_have_timed_out_are_timed_until_their_late_responses() {
-    let (connection, mut server) = connected();
-    let oldest = || connection.0.lag.read().oldest;
-    let mut batches = Vec::new();
-    for _ in 0..2 {
-        let before = now();
-        queue_release(&connection, false);
-        queue_release(&connection, false);
-        batches.push(before..=now());
-        received(&mut server, "RELEASE").await;
-        received(&mut server, "RELEASE").await;
-    }
-    // The paused clock advances only when the connection's task is idle.
-    tokio::time::sleep(2 * TIMEOUTS.request).await;
-    assert!(connection.has_overdue());
-
-    for batch in &batches {
-        for _ in 0..2 {
-            assert!(oldest().is_some_and(|sent| batch.contains(&sent)));
+async fn a_connection_is_behind_until_its_late_responses_have_arrived() {
+    let owner = testing::owner("k");
+    let ttl = Duration::from_secs(30);
+    for request in [
+        testing::release(&owner, None),
+        testing::renew(&owner, ttl, Instant::now() + ttl),
+    ] {
+        let (connection, mut server) = connected();
+        queue(&connection, &request);
+        queue(&connection, &request);
+        // The paused clock advances only when the connection's task is idle.
+        tokio::time::sleep(2 * TIMEOUTS.request).await;
+        assert_eq!(connection.lag(), Lag::Unavailable);
+        for expected in [Lag::Behind, Lag::CaughtUp] {
             server.write_all(b":1\r\n").await.expect("open");
             tokio::time::sleep(Duration::from_millis(1)).await;
+            assert_eq!(connection.lag(), expected);
         }
     }
-    assert_eq!(oldest(), None);
 }

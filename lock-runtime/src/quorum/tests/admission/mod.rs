@@ -1,6 +1,8 @@
 //! Tests which attempts of one manager wait and which are rejected. The clock is paused, so all durations are exact.
 //! The simulation tests whole fleets.
 
+mod releases;
+mod renewals;
 mod server;
 
 use std::pin::pin;
@@ -13,10 +15,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, advance, sleep};
 
 use crate::manager::ManagerInner;
-use crate::node::Node;
+use crate::node::{Action, Node};
 use crate::quorum::{Fences, Quorum};
 use crate::runtime::Runtime;
-use crate::{LockError, LockManager};
+use crate::{Lease, LockError, LockManager};
 use server::{NODE_TIMEOUT, OTHER_SHARD, Server, State};
 
 const TTL: Duration = Duration::from_secs(30);
@@ -70,12 +72,30 @@ impl World {
 
     /// Counts the acquires that the first shard has received for the keys with this prefix.
     fn acquires_of(&self, prefix: &str) -> usize {
+        self.count(prefix, |action| matches!(action, Action::Acquire { .. }))
+    }
+
+    fn count(&self, prefix: &str, is_counted: impl Fn(&Action) -> bool) -> usize {
         let state = self.servers[0].shards[0].state.lock().unwrap();
-        state
-            .acquires
-            .iter()
-            .filter(|key| key.starts_with(prefix))
+        let requests = state.requests.iter();
+        requests
+            .filter(|request| request.owner.key.starts_with(prefix) && is_counted(&request.action))
             .count()
+    }
+
+    async fn hold(&self, count: usize, ttl: Duration) -> Vec<Lease> {
+        let leases = (0..count).map(|number| {
+            let request = self.locks.lock(format!("held:{number}")).ttl(ttl);
+            async { request.acquire().await.expect("free") }
+        });
+        leases.collect::<JoinSet<_>>().join_all().await
+    }
+
+    /// Pauses the servers, and returns when a request has timed out.
+    async fn time_out(&self, pause: Duration) {
+        sleep(millis(10)).await;
+        self.pause(pause);
+        self.call("slow").await.expect_err("too late");
     }
 
     fn call(&self, key: &str) -> impl Future<Output = Result<(), LockError>> + use<> {
@@ -200,11 +220,7 @@ async fn dead_servers_fail_each_call_within_the_node_timeout() {
         assert!(began.elapsed() <= NODE_TIMEOUT + millis(10));
     });
     join_all(calls).await;
-    assert_eq!(
-        world.acquires(),
-        3,
-        "one before, and two early in the pause"
-    );
+    assert!(world.acquires() <= 7, "none follows the first timeout");
     sleep(millis(310)).await;
     world.call("next").await.expect("the servers are back");
 }
@@ -342,8 +358,8 @@ async fn only_a_rejected_call_continues_without_redis() {
 #[tokio::test(start_paused = true)]
 async fn a_future_that_is_not_polled_does_not_block_a_small_window() {
     let world = World::new().await;
-    world.pause(millis(200));
-    world.call("slow").await.expect("in time");
+    world.time_out(millis(300)).await;
+    sleep(millis(100)).await;
     let mut forgotten: Vec<_> = (0..4)
         .map(|number| Box::pin(world.call(&format!("forgotten:{number}"))))
         .collect();
@@ -360,13 +376,10 @@ async fn waiting_attempts_leave_nothing_behind() {
     let quorum = &world.locks.inner.quorum;
     sleep(millis(10)).await;
     let (tasks, references) = (quorum.runtime.tasks(), Arc::strong_count(quorum));
-    world.pause(millis(200));
-    let slow = tokio::spawn(world.call("slow"));
-    sleep(millis(100)).await;
+    world.time_out(millis(300)).await;
     for number in 0..1000 {
         assert!(poll!(pin!(world.call(&format!("dropped:{number}")))).is_pending());
     }
-    slow.await.unwrap().expect("in time");
     sleep(millis(100)).await;
     assert_eq!(world.acquires(), 2);
     assert_eq!(quorum.runtime.tasks(), tasks);
@@ -376,9 +389,7 @@ async fn waiting_attempts_leave_nothing_behind() {
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_the_wait_for_a_slot() {
     let world = World::new().await;
-    world.pause(TTL);
-    let _slow = tokio::spawn(world.call("slow"));
-    sleep(millis(100)).await;
+    world.time_out(TTL).await;
     let mut waiting = pin!(world.call("waiting"));
     assert!(poll!(&mut waiting).is_pending());
     world.locks.inner.quorum.stop();
@@ -416,4 +427,20 @@ async fn a_nested_call_does_not_queue_behind_new_jobs() {
     });
     let _jobs: JoinSet<_> = jobs.collect();
     assert_eq!(outer.await.unwrap(), millis(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_after_timeouts_is_reported_at_once_and_spares_the_last_node() {
+    let world = World::new().await;
+    world.time_out(millis(300)).await;
+    sleep(millis(100)).await;
+    for server in &world.servers[1..] {
+        server.shards[0].state.lock().unwrap().is_down = true;
+    }
+    let began = Instant::now();
+    assert_eq!(world.batch(100).await, 100);
+    assert_eq!(began.elapsed(), Duration::ZERO);
+    assert_eq!(world.acquires_of("batch"), 1);
+    world.change(3, |state| state.is_down = false);
+    assert_eq!(world.batch(100).await, 0);
 }

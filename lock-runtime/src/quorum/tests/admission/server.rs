@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::node::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, LagMeter, Node,
-    NodeCommand, Pending, ReplyTo, ShardId, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
+    Pending, ReplyTo, ShardId, VotingState, WaiterId, Watched,
 };
 
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -23,7 +23,6 @@ pub(super) struct Server {
 
 #[derive(Debug)]
 pub(super) struct Shard {
-    lag: LagMeter,
     pub(super) state: Mutex<State>,
 }
 
@@ -34,18 +33,23 @@ pub(super) struct State {
     pub(super) distance: Duration,
     /// When the server will have executed all requests so far. A later time pauses it.
     pub(super) free_at: Instant,
-    pub(super) acquires: Vec<Arc<str>>,
+    pub(super) requests: Vec<Arc<NodeCommand>>,
+    /// Whether requests fail without reaching the server.
+    pub(super) is_down: bool,
+    /// How many requests have timed out, and still await their response.
+    overdue: usize,
 }
 
 impl Server {
     pub(super) fn new(number: usize) -> Arc<Self> {
         let shard = |_| Shard {
-            lag: LagMeter::new(NODE_TIMEOUT),
             state: Mutex::new(State {
                 cost: Duration::ZERO,
                 distance: Duration::from_millis(1),
                 free_at: Instant::now(),
-                acquires: Vec::new(),
+                requests: Vec::new(),
+                is_down: false,
+                overdue: 0,
             }),
         };
         Arc::new(Self {
@@ -66,12 +70,13 @@ impl Node for Server {
         }
         let ShardId(index) = self.shard("", &request.owner.key);
         let shard = Arc::clone(&self.shards[usize::from(index)]);
-        shard.lag.record_request(Instant::now().into_std());
         let mut state = shard.state.lock().unwrap();
-        state.free_at = state.free_at.max(Instant::now()) + state.cost;
-        if let Action::Acquire { .. } = request.action {
-            state.acquires.push(Arc::clone(&request.owner.key));
+        if state.is_down {
+            drop(state);
+            return reply.send(Err("it is down".into()));
         }
+        state.free_at = state.free_at.max(Instant::now()) + state.cost;
+        state.requests.push(Arc::clone(request));
         let arrives = state.free_at + state.distance;
         drop(state);
         let answer = match request.action {
@@ -79,16 +84,21 @@ impl Node for Server {
             _ => Answer::granted(0),
         };
         let deadline = request.deadline;
+        let is_renewal = request.is_renewal();
         tokio::spawn(async move {
-            let is_late = timeout_at(deadline.at(), sleep_until(arrives))
+            let mut reply = Some(reply);
+            if timeout_at(deadline.at(), sleep_until(arrives))
                 .await
-                .is_err();
-            if is_late {
-                reply.send(Err(deadline.missed()));
+                .is_err()
+            {
+                shard.state.lock().unwrap().overdue += 1;
+                if let Some(reply) = reply.take_if(|_| !is_renewal) {
+                    reply.send(Err(deadline.missed()));
+                }
                 sleep_until(arrives).await;
-                shard.lag.record_response(Instant::now().into_std());
-            } else {
-                shard.lag.record_response(Instant::now().into_std());
+                shard.state.lock().unwrap().overdue -= 1;
+            }
+            if let Some(reply) = reply {
                 reply.send(Ok(answer));
             }
         });
@@ -98,8 +108,12 @@ impl Node for Server {
         ShardId(key.starts_with(OTHER_SHARD).into())
     }
 
-    fn lag(&self, ShardId(index): ShardId) -> Option<Lag> {
-        Some(self.shards[usize::from(index)].lag.read())
+    fn lag(&self, ShardId(index): ShardId) -> Lag {
+        match *self.shards[usize::from(index)].state.lock().unwrap() {
+            State { is_down: true, .. } => Lag::Unavailable,
+            State { overdue: 0, .. } => Lag::CaughtUp,
+            State { .. } => Lag::Behind,
+        }
     }
 
     not_used!();

@@ -1,0 +1,190 @@
+//! Renews a lease's locks, and applies the votes to the lease.
+//!
+//! A renewal without a majority after `node_timeout` counts as failed, so its retry never waits for a dead server. If its
+//! votes arrive later, they still extend or end the lease.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+
+use super::LeaseInner;
+use crate::error::{Listed, NodeVote};
+use crate::lease::renewer::schedule_renewal;
+use crate::quorum::expiry::End;
+use crate::quorum::rules::validity;
+use crate::quorum::{RenewalRound, Renewed, window};
+use crate::telemetry::{CALL_LINES, Loss, RenewalOutcome, report};
+use crate::util::opaque::Opaque;
+
+/// How many of a lease's renewals can wait for late votes at the same time.
+const MAX_LATE_RENEWALS: usize = 4;
+
+/// A delayed renewal keeps at least this many times `node_timeout`, which is enough to replace a silent connection and
+/// retry.
+const RESERVE_TIMEOUTS: u32 = 8;
+
+impl LeaseInner {
+    /// Renews all locks, and returns whether the outcome is conclusive: `true` if the lease was renewed or has ended,
+    /// and `false` if the vote was undecided, for example because too few nodes responded in time.
+    ///
+    /// Admission control may delay the requests until `send_by`.
+    pub(crate) async fn renew(self: &Arc<Self>, send_by: Option<Instant>) -> bool {
+        let Ok(left) = self.left_for_renewer() else {
+            return true;
+        };
+        let now = self.quorum.runtime.now();
+        let until = now.checked_add(left).unwrap_or(now);
+        let renewals: Vec<_> = {
+            let state = self.state();
+            let grants = state.grants.iter();
+            grants.map(|(_, grant)| grant.renewal()).collect()
+        };
+        let renewals = renewals.into_iter().map(|mut renewal| {
+            renewal.is_optional = self.options.redis_is_optional;
+            renewal.run(send_by, until)
+        });
+        let renewals = stream::iter(renewals).buffer_unordered(self.max_concurrent_renewals());
+        let rounds: Vec<_> = renewals.collect().await;
+        if self.expiry.end() == Some(End::Released) {
+            return true;
+        }
+        let is_late = !rounds.iter().all(RenewalRound::is_decided);
+        let is_conclusive = self.record_renewal(rounds.iter().map(RenewalRound::result).collect());
+        self.notify_if_ended();
+        if is_late && !is_conclusive {
+            self.expect_late_votes(Opaque::new(rounds));
+        }
+        is_conclusive
+    }
+
+    /// Returns until when the next renewal can wait for admission, which leaves it at least a third of the TTL. Returns
+    /// `None` if it cannot wait.
+    pub(in crate::lease) fn latest_renewal(&self) -> Option<Instant> {
+        let ttl = self.options.ttl;
+        let reserve = self
+            .quorum
+            .node_timeout
+            .saturating_mul(RESERVE_TIMEOUTS)
+            .max(ttl / 3);
+        let spare = ttl.checked_sub(reserve)?.checked_sub(self.used_ttl())?;
+        self.quorum.runtime.now().checked_add(spare)
+    }
+
+    /// How much of the TTL has passed since the last confirmed request.
+    pub(in crate::lease) fn used_ttl(&self) -> Duration {
+        let confirmed_at = self.state().confirmed_at;
+        self.quorum
+            .runtime
+            .since(confirmed_at.unwrap_or(self.acquired))
+    }
+
+    /// Whether another renewal would only queue behind an earlier one.
+    pub(in crate::lease) fn has_pending_renewal(&self) -> bool {
+        let late = self.state().late_renewals.clone();
+        late.iter()
+            .any(|rounds| rounds.iter().any(RenewalRound::blocks_retry))
+    }
+
+    fn expect_late_votes(self: &Arc<Self>, rounds: Opaque<Vec<RenewalRound>>) {
+        let mut state = self.state();
+        if state.late_renewals.len() < MAX_LATE_RENEWALS {
+            state.late_renewals.push(rounds.clone());
+            drop(state);
+            self.quorum
+                .runtime
+                .spawn(count_late_votes(Arc::downgrade(self), rounds));
+        }
+    }
+
+    /// Returns how many of this lease's locks may be renewed concurrently. The limit leaves half of the [`window`] of
+    /// concurrent renewals to other leases.
+    pub(in crate::lease) fn max_concurrent_renewals(&self) -> usize {
+        window(self.quorum.node_timeout) / 2
+    }
+
+    /// Applies the outcomes of a renewal to the lease, and returns whether all of them were conclusive.
+    fn record_renewal(&self, renewals: Vec<Renewed>) -> bool {
+        let mut sent: Option<Instant> = None;
+        let mut failed = Vec::new();
+        let is_held = self.left_for_renewer().is_ok();
+        for renewed in renewals {
+            self.metrics.renewed(match &renewed {
+                Renewed::Since(_) if is_held => RenewalOutcome::Renewed,
+                Renewed::Unknown(_) if is_held => RenewalOutcome::Inconclusive,
+                _ => RenewalOutcome::Lost,
+            });
+            match renewed {
+                Renewed::Since(at) => sent = Some(sent.map_or(at, |sent| sent.min(at))),
+                Renewed::Unknown(votes) => failed = votes,
+                Renewed::Taken => self.lose(Loss::Taken),
+            }
+        }
+        let is_conclusive = failed.is_empty();
+        let confirmed_at = sent.filter(|_| is_conclusive);
+        if let Some(until) =
+            confirmed_at.and_then(|sent| validity::deadline(sent, self.options.ttl))
+        {
+            self.expiry.renew(self.quorum.runtime.now(), until);
+        }
+        let had_failed = {
+            let mut state = self.state();
+            state.confirmed_at = state.confirmed_at.max(confirmed_at);
+            let had_failed = !state.failed_renewal.is_empty();
+            // Once the lease is lost, keep the votes of the earlier failure, because they explain the loss.
+            if is_held || !had_failed {
+                state.failed_renewal.clone_from(&failed);
+            }
+            had_failed
+        };
+        if is_held {
+            self.log_renewal(&failed, had_failed);
+        }
+        is_conclusive
+    }
+
+    fn log_renewal(&self, failed: &[NodeVote], had_failed: bool) {
+        let name = self.options.name;
+        if !failed.is_empty() && !had_failed {
+            if let Some(left_out) = CALL_LINES.may_log(name, "not renewed") {
+                let votes = Listed(failed).to_string();
+                report(move || {
+                    let votes = votes.trim_start_matches(": ");
+                    tracing::warn!(name, votes, left_out, "lock renewal failed, retrying");
+                });
+            }
+        } else if failed.is_empty()
+            && had_failed
+            && let Some(left_out) = CALL_LINES.may_log(name, "renewed again")
+        {
+            report(move || tracing::info!(name, left_out, "lock renewed again"));
+        }
+    }
+
+    /// Returns the nodes' votes on the last renewal if it was inconclusive, and otherwise an empty list.
+    pub(crate) fn failed_renewal(&self) -> Vec<NodeVote> {
+        self.state().failed_renewal.clone()
+    }
+}
+
+async fn count_late_votes(lease: Weak<LeaseInner>, rounds: Opaque<Vec<RenewalRound>>) {
+    for round in rounds.iter() {
+        round.wait_for_late_votes().await;
+    }
+    let Some(lease) = lease.upgrade() else {
+        return;
+    };
+    lease
+        .state()
+        .late_renewals
+        .retain(|other| other.as_ptr() != rounds.as_ptr());
+    let results: Vec<_> = rounds.iter().map(RenewalRound::result).collect();
+    let is_renewed = results
+        .iter()
+        .all(|result| matches!(result, Renewed::Since(_)));
+    // Any other result was already recorded at the timeout.
+    if (is_renewed || results.contains(&Renewed::Taken)) && !lease.peek_remaining().is_zero() {
+        lease.record_renewal(results);
+        schedule_renewal(&lease);
+    }
+}

@@ -1,0 +1,95 @@
+//! Tests which releases are held back while the servers are timing out.
+
+use super::*;
+
+impl World {
+    fn releases_of(&self, prefix: &str) -> usize {
+        self.count(prefix, |action| matches!(action, Action::Release { .. }))
+    }
+
+    /// Ends 100 leases while the servers are behind.
+    async fn with_held_back_releases(pause: Duration, ttl: Duration) -> Self {
+        let world = Self::new().await;
+        let leases = world.hold(100, ttl).await;
+        world.time_out(pause).await;
+        drop(leases);
+        sleep(millis(20)).await;
+        assert!(world.releases_of("held") <= 1);
+        world
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_waits_for_one_timeout_and_its_release_follows_the_recovery() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    world.time_out(millis(1000)).await;
+    let began = Instant::now();
+    let mut results = join_all(leases.into_iter().map(Lease::release)).await;
+    assert_eq!(began.elapsed(), NODE_TIMEOUT);
+    let error = results.pop().unwrap().unwrap_err().to_string();
+    assert!(error.contains("the release was delayed"), "{error}");
+    sleep(millis(1500)).await;
+    assert!(world.releases_of("held") >= 100);
+    assert_eq!(world.locks.inner.quorum.unreleased(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_jobs_success_and_its_retries_are_not_held_back() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    let jobs = (0..50).map(|number| {
+        let job = world.locks.lock(format!("job:{number}")).every(TTL);
+        job.run(async |_| {
+            sleep(millis(300)).await;
+            Ok::<_, ()>(())
+        })
+    });
+    let _jobs: JoinSet<_> = jobs.collect();
+    world.time_out(TTL).await;
+    drop(leases);
+    sleep(millis(50)).await;
+    assert_eq!(world.releases_of("job"), 50);
+    sleep(millis(700)).await;
+    assert!(world.releases_of("job") >= 100);
+    assert!(world.releases_of("held") < 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_without_a_record_are_limited() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    world.pause(millis(2000));
+    drop(leases);
+    sleep(millis(1900)).await;
+    assert!((101..120).contains(&world.releases_of("held")));
+    sleep(millis(1000)).await;
+    assert_eq!(world.locks.inner.quorum.unreleased(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_lifts_the_limit() {
+    let world = World::with_held_back_releases(TTL, TTL).await;
+    world.locks.inner.quorum.lifecycle.drain();
+    sleep(millis(20)).await;
+    assert_eq!(world.releases_of("held"), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acquire_first_sends_the_release_of_its_key() {
+    let world = World::with_held_back_releases(millis(400), TTL).await;
+    let job = world.locks.lock("held:99").every(TTL).run(async |_| {
+        assert_eq!(world.releases_of("held:99"), 1);
+        assert!(world.releases_of("held") < 50);
+        Ok::<_, ()>(())
+    });
+    job.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_release_of_an_expired_lock_is_not_sent() {
+    let world = World::with_held_back_releases(millis(3000), millis(2000)).await;
+    sleep(millis(5000)).await;
+    assert!(world.releases_of("held") < 50);
+    assert_eq!(world.locks.inner.quorum.unreleased(), 0);
+}

@@ -1,0 +1,90 @@
+//! Tests renewals on servers that respond after `node_timeout`.
+
+use super::*;
+
+impl World {
+    fn renewals(&self) -> usize {
+        self.count("", |action| matches!(action, Action::Renew { .. }))
+    }
+
+    fn change_one(&self, server: usize, change: impl Fn(&mut State)) {
+        change(&mut self.servers[server].shards[0].state.lock().unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_renewal_is_sent_once_and_is_valid_from_its_request() {
+    let world = World::new().await;
+    let leases = world.hold(1, millis(3000)).await;
+    world.change(3, |state| state.distance = millis(800));
+    sleep(millis(1900)).await;
+    assert_eq!(world.renewals(), 1);
+    assert!((millis(2000)..millis(2100)).contains(&leases[0].remaining()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_after_the_deadline_neither_delays_nor_undoes_the_loss() {
+    let world = World::new().await;
+    let leases = world.hold(1, millis(3000)).await;
+    let deadline = Instant::now() + leases[0].remaining();
+    world.change(3, |state| state.distance = millis(2500));
+    leases[0].lost().await;
+    assert_eq!(Instant::now(), deadline);
+    sleep(millis(700)).await;
+    assert!(leases[0].is_lost());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_votes_of_two_rounds_are_not_combined() {
+    let world = World::new().await;
+    let leases = world.hold(1, TTL).await;
+    let deadline = Instant::now() + leases[0].remaining();
+    world.change(3, |state| state.distance = millis(800));
+    world.change_one(2, |state| state.free_at += TTL);
+    for up in 0..2 {
+        world.change(2, |state| state.is_down = true);
+        world.change_one(up, |state| state.is_down = false);
+        leases[0].extend().await.expect_err("too late");
+    }
+    sleep(millis(2000)).await;
+    assert_eq!(Instant::now() + leases[0].remaining(), deadline);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_node_does_not_delay_the_retry() {
+    let world = World::new().await;
+    let leases = world.hold(1, millis(3000)).await;
+    world.change_one(1, |state| state.is_down = true);
+    world.change_one(2, |state| state.free_at += TTL);
+    sleep(millis(1100)).await;
+    world.change_one(1, |state| state.is_down = false);
+    sleep(millis(320)).await;
+    assert!(leases[0].remaining() > millis(2700));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_costs_no_lock_if_every_response_is_late() {
+    for ttl in [2000, 4000, 8000].map(millis) {
+        let world = World::new().await;
+        let _leases = world.hold(600, ttl).await;
+        world.change(3, |state| state.distance = millis(800));
+        sleep(ttl * 3).await;
+        assert_eq!(world.locks.stats().lost, 0, "with a TTL of {ttl:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_held_locks_reject_no_call_after_a_pause() {
+    for start in [1500, 2000, 2500].map(millis) {
+        let world = World::new().await;
+        world.change(3, |state| state.distance = millis(10));
+        let _leases = world.hold(2000, millis(8000)).await;
+        sleep(start).await;
+        world.time_out(millis(1000)).await;
+        sleep(millis(800)).await;
+        for _ in 0..500 {
+            world.call("new").await.expect("the servers are back");
+        }
+        assert_eq!(world.locks.stats().lost, 0);
+    }
+}
