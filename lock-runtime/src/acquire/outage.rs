@@ -76,18 +76,19 @@ impl WaitingCaller<'_> {
         let error = match outage.check_and_probe(quorum) {
             Some(error) => error,
             None => match attempt.await {
-                // The nodes are still serving other calls, so only this one continues without them.
-                Err(NotAcquired::Refused(error)) if error.was_rejected() => error,
                 Err(NotAcquired::Refused(LockError::NoQuorum {
                     key, reason, votes, ..
                 })) => {
                     let error =
                         LockError::no_quorum(&key, format!("not acquired: {reason}"), votes);
-                    outage.0.locked().get_or_insert_with(|| LastFailure {
-                        failed_at: quorum.runtime.now(),
-                        is_probing: false,
-                        error: error.clone(),
-                    });
+                    // After a rejection, the nodes are still serving other calls, so only this one continues without them.
+                    if !error.was_rejected() {
+                        outage.0.locked().get_or_insert_with(|| LastFailure {
+                            failed_at: quorum.runtime.now(),
+                            is_probing: false,
+                            error: error.clone(),
+                        });
+                    }
                     error
                 }
                 Err(NotAcquired::Refused(

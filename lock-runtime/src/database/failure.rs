@@ -80,7 +80,8 @@ pub(super) fn to_lock_error(key: LockKey, step: Step, error: &DatabaseError) -> 
         // This is how rustls reports a certificate that does not match the host name.
         (_, Step::Begin) if error.message.contains("not valid for name") => (down, FIX_TLS_NAME),
         (_, Step::Begin) if error.code.as_deref() == Some(TLS_FAILURE_CODE) => (down, FIX_TLS),
-        // `PgBouncer` uses this code when it rejects a connection.
+        (_, Step::Begin) if error.message.contains("query_wait_timeout") => (down, FIX_POOLER_WAIT),
+        // `PgBouncer` uses this code for nearly every error, most often when it rejects a connection.
         (_, Step::Begin) if error.code.as_deref() == Some("08P01") => (down, FIX_POOLER_LOGIN),
         (Cause::NoPermission, _) if error.message.contains("set_config") => {
             (refused, FIX_SET_CONFIG)
@@ -113,6 +114,8 @@ const FIX_TLS_NAME: &str =
     "connect with a host name that the certificate of the server contains, and keep `sslrootcert`";
 const FIX_POOLER_LOGIN: &str =
     "check the login and the name of the database in the URL, and read the log of the pooler";
+const FIX_POOLER_WAIT: &str =
+    "the pooler is paused or has no free connection, so check its state and its pool size";
 const FIX_SET_CONFIG: &str =
     "run `GRANT EXECUTE ON FUNCTION set_config(text, text, boolean)` for this user";
 const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";

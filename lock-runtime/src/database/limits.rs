@@ -85,6 +85,14 @@ pub(super) fn timeout_error(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
+pub(super) fn pool_timeout_error(limit: Duration) -> DatabaseError {
+    let cause = "it is full or the database is unreachable";
+    DatabaseError::new(
+        None,
+        format!("the pool gave no connection in {limit:.1?}, because {cause}"),
+    )
+}
+
 /// Waits up to `limit` for a connection. `wait` makes one attempt with the given timeout, and returns `None` if it
 /// times out.
 ///

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::failure::{Cause, Step, missing_policy_error, to_lock_error};
 use super::limits::{
-    Limits, RowWait, discard_on_timeout, sleep_for, timeout_error, wait_with_requeue, within,
-    within_and_was_idle,
+    Limits, RowWait, discard_on_timeout, pool_timeout_error, sleep_for, timeout_error,
+    wait_with_requeue, within, within_and_was_idle,
 };
 use super::retry::{Attempt, Failure, Next, TableLock};
 use super::statements::{LACKS_POLICY, TAKE_TABLE_LOCK};
@@ -89,7 +89,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         let session =
             wait_with_requeue(limit, Arc::strong_count(&counted) > MANY_WAITERS, connect).await;
         drop(counted);
-        let session = session.unwrap_or_else(|| Err(timeout_error(limit)));
+        let session = session.unwrap_or_else(|| Err(pool_timeout_error(limit)));
         let mut session = session.map_err(failed)?;
 
         let left = max_wait.saturating_sub(quorum.runtime.since(began));

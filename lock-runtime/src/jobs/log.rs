@@ -122,7 +122,7 @@ pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
             due = %due_text(lease),
             error,
             "job stopped for a shutdown after its catch-up window had closed, so no replica continues it; \
-             request a run with `lockctl rerun KEY --now --yes`"
+             request a run with `lockctl rerun KEY --now --yes`, where KEY is the job's `key` argument and not its name"
         );
     }
 }
@@ -174,6 +174,9 @@ fn reason(lease: &LeaseInner) -> &'static str {
     let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > MAX_ON_TIME_DELAY);
     if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
         return "takeover";
+    }
+    if lease.run.is_retry.load(Ordering::Acquire) {
+        return "retry";
     }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.
     match (is_late, lease.last_run().is_none() && lease.was_granted()) {

@@ -15,6 +15,8 @@ pub(crate) struct JobRun {
     pub(crate) due: OnceLock<SystemTime>,
     /// Whether this process waited for another holder that ended without a success.
     pub(crate) is_takeover: AtomicBool,
+    /// Whether `repeat` is retrying a run that failed in this process.
+    pub(crate) is_retry: AtomicBool,
     pub(crate) ended: OnceLock<RunEnd>,
     /// Whether `repeat` will log a failure. It does so after the release, once its closure has returned the error.
     pub(crate) awaits_repeat: AtomicBool,

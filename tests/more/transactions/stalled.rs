@@ -216,3 +216,40 @@ async fn a_call_with_a_new_connection_gives_up_behind_pgbouncer() {
 async fn a_call_with_an_idle_connection_gives_up_behind_pgbouncer() {
     gives_up_after_one_attempt(true).await;
 }
+
+#[tokio::test]
+async fn a_full_pool_is_named_whichever_timeout_ends_the_wait() {
+    let (postgres, _) = start().await;
+    let calls = [5 * SECOND, HOUR].map(async |pool_timeout| {
+        let options = PgPoolOptions::new()
+            .max_connections(1)
+            .acquire_timeout(pool_timeout);
+        let pool = options.connect_lazy(&postgres.url()).unwrap();
+        let _taken = pool.acquire().await.unwrap();
+        let db = gated(pool, watch::Sender::new(true));
+        let account = alone().lock("account").ttl(8 * SECOND);
+        let error = call(account, &db).await.unwrap_err().to_string();
+        assert!(error.contains("the pool gave no connection in"), "{error}");
+    });
+    join_all(calls).await;
+}
+
+#[tokio::test]
+async fn a_queue_timeout_is_not_blamed_on_the_login_behind_pgbouncer() {
+    let (postgres, _) = start().await;
+    let pooler = postgres.pooler(1);
+    let pool = connect(&pooler.url, 2).await;
+    let _taken = pool.begin().await.unwrap();
+    pooler.admin("SET query_wait_timeout = 1");
+    let db = gated(pool, watch::Sender::new(true));
+    let error = call(alone().lock("account").ttl(TTL), &db)
+        .await
+        .unwrap_err();
+    assert!(
+        error.is_outage()
+            && error
+                .to_string()
+                .contains("pooler is paused or has no free"),
+        "{error}"
+    );
+}

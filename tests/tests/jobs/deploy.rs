@@ -130,7 +130,7 @@ async fn a_stop_after_the_next_due_time_is_an_error_even_without_repeat() {
     assert_lines(&[
         &["job started"],
         &["WARN", "took longer than catch_up"],
-        &["ERROR", "lockctl rerun"],
+        &["ERROR", "lockctl rerun KEY", "`key` argument"],
     ]);
 }
 

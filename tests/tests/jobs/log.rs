@@ -110,6 +110,24 @@ async fn a_failure_says_when_this_process_retries() {
         "job failed",
         &[&["01T03:20:00Z"], &["01T03:40:00Z"], &["given up"]],
     );
+    assert_logged(
+        "job started",
+        &[&["no earlier record"], &["retry"], &["retry"]],
+    );
     assert_logged("job scheduled", &[&["01T03:20:00Z"]]);
     assert_logged("job succeeded", &[]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_run_after_a_successful_retry_is_on_schedule() {
+    logs::capture();
+    PANICS.set(1);
+    let locks = pod();
+    let job = locks.lock("secret").every(HOUR);
+    spawn(locks.repeat(move || job.clone().run(|_| work())));
+    until("01 01:30").await;
+    assert_logged(
+        "job started",
+        &[&["no earlier record"], &["retry"], &["on schedule"]],
+    );
 }

@@ -100,7 +100,8 @@ impl<W, T> Replay for Codec<W, T> {
         let value = match content.kind {
             Kind::Value => (self.decode)(self, &content.payload).map_err(|error| {
                 format!(
-                    "{error}; make the type read old results, for example with `#[serde(default)]`"
+                    "{error}; make the type read old results: give a renamed field `#[serde(rename = \"old_name\")]`, \
+                     plus an `alias` if its new name was ever deployed, and use `default` only for a new field"
                 )
             }),
             Kind::NoValue | Kind::Cleared => Err(format!(

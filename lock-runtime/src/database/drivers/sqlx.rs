@@ -100,7 +100,7 @@ macro_rules! impl_driver {
         use super::{SqlxSession, TransactionState};
         use crate::database::drivers::ROLLBACK_TIMEOUT;
         use crate::database::failure::{Cause, TLS_FAILURE_CODE};
-        use crate::database::limits::wait_with_requeue;
+        use crate::database::limits::{pool_timeout_error, wait_with_requeue};
         use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
         /// An sqlx database backend whose statements can take and return bytes.
@@ -210,8 +210,11 @@ macro_rules! impl_driver {
                 };
                 let acquire = |time| async move { $sqlx::rt::timeout(time, self.acquire()).await.ok() };
                 let is_queued = self.num_idle() == 0 && self.size() >= self.options().get_max_connections();
-                let connection = wait_with_requeue(self.options().get_acquire_timeout(), is_queued, acquire).await;
-                let connection = connection.unwrap_or(Err(Error::PoolTimedOut));
+                let limit = self.options().get_acquire_timeout();
+                let connection = match wait_with_requeue(limit, is_queued, acquire).await {
+                    None | Some(Err(Error::PoolTimedOut)) => return Err(pool_timeout_error(limit)),
+                    Some(connection) => connection,
+                };
                 let checkout = Some(Checkout { connection: connection.map_err(connect_error)?, state: TransactionState::Idle });
                 Ok(Pooled { checkout, dialect, is_prepared: true })
             }

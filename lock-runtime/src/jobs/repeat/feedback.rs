@@ -50,6 +50,8 @@ pub(crate) struct Pause {
     pub(crate) takeover: Instant,
     /// Whether the next call skips the job even if the pause has expired, so that the call reaches the later jobs.
     pub(crate) forces_skip: bool,
+    /// The end of the catch-up window or period in which the job has failed. Until then, a run is a retry.
+    pub(crate) retries_until: Option<Instant>,
 }
 
 /// The outcome of a job's attempt to acquire its lock.
@@ -226,6 +228,13 @@ impl Reports {
         (pause.forces_skip || now < until).then(|| until.saturating_duration_since(now))
     }
 
+    fn is_retry(&self, options: &LockOptions, now: Instant) -> bool {
+        self.pauses.get(&id(options)).is_some_and(|pause| {
+            options.schedule == Some(pause.schedule)
+                && pause.retries_until.is_some_and(|end| now < end)
+        })
+    }
+
     pub(in crate::jobs) fn add(
         &self,
         manager: &Arc<ManagerInner>,
@@ -242,6 +251,11 @@ impl Reports {
             },
             _run: acquired.as_ref().ok().map(AwaitedRun::new),
         };
+        if let Ok(lease) = acquired
+            && self.is_retry(options, report.at)
+        {
+            lease.inner().run.is_retry.store(true, Ordering::Release);
+        }
         let mut by_job = self.by_job.locked();
         // If the closure calls a job twice, a skipped call must not overwrite the report of a run.
         if acquired.is_ok()

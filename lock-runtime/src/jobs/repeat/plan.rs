@@ -197,21 +197,21 @@ impl Plan {
                 self.record_failure(report, lease, schedule, attempts, error)
             }
             (Ok((_, last)), Schedule::Every(every)) => {
-                self.failures = None;
+                self.forget_failures();
                 Wake::At(later(
                     report.at,
                     Schedule::rest_of_period(every, last.as_ref()),
                 ))
             }
             (Err(NotAcquired::Done(Kept::Run(last))), Schedule::Every(every)) => {
-                self.failures = None;
+                self.forget_failures();
                 Wake::At(later(
                     report.at,
                     last.until(every).max(every / EARLY_DIVISOR),
                 ))
             }
             (Ok(_) | Err(NotAcquired::Done(_)), Schedule::Cron(window)) => {
-                self.failures = None;
+                self.forget_failures();
                 Wake::Due(window.next)
             }
             (Err(NotAcquired::Refused(error)), _) if error.is_busy() || is_running => Wake::Free,
@@ -231,6 +231,13 @@ impl Plan {
             }
             _ => return None,
         })
+    }
+
+    fn forget_failures(&mut self) {
+        self.failures = None;
+        if let Some(pause) = &mut self.pause {
+            pause.retries_until = None;
+        }
     }
 
     /// Counts and logs a failed run, and pauses the job. The remaining attempts are spread evenly over the rest of the
@@ -292,6 +299,7 @@ impl Plan {
             until,
             takeover,
             forces_skip: false,
+            retries_until: Some(end),
         });
         wake
     }
@@ -317,6 +325,7 @@ impl Plan {
                 until,
                 takeover: until,
                 forces_skip: true,
+                retries_until: self.failures.as_ref().map(|failures| failures.end),
             });
         }
         Wake::At(until)

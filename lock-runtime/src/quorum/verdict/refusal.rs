@@ -12,7 +12,7 @@ fn unreadable(request: &AcquireRequest) -> &'static str {
             "its result is from another program or a later version; upgrade this service, or clear the result with `lockctl clear-result`"
         }
         _ => {
-            "another program has written to the key of the last run; clear the last run with `lockctl rerun` or `clear_last_run`"
+            "another program has written to the key of the last run; clear the last run with `clear_last_run` or `lockctl rerun KEY`, where KEY is the job's `key` argument and not its name"
         }
     }
 }

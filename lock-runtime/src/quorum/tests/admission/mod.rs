@@ -322,6 +322,7 @@ async fn an_overloaded_shard_does_not_delay_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_rejected_call_continues_without_redis() {
+    lock_tests::logs::capture();
     let world = World::new().await;
     let inner = &world.locks.inner;
     let was_granted = async |key: String| {
@@ -334,6 +335,11 @@ async fn only_a_rejected_call_continues_without_redis() {
     let _load = world.overload().await;
     let calls = (0..50).map(|number| was_granted(format!("k{number}")));
     assert!(join_all(calls).await.contains(&false));
+    let log = lock_tests::logs::captured();
+    assert!(
+        log.contains("lock not acquired: the lock nodes are overloaded, so"),
+        "{log}"
+    );
     assert!(was_granted(format!("{OTHER_SHARD}k")).await);
 
     let pairs = (0..20).map(async |number| {
