@@ -44,7 +44,8 @@ impl Shop {
     #[distributed_lock(
         key = "product:{order.product_id}",
         ttl = "5s",
-        wait = "2s",
+        wait = "5s",
+        max_hold = "30s",
         on_cancel = finish,
         database = self.pool,
         transaction = tx,
@@ -63,7 +64,8 @@ impl Shop {
     #[distributed_lock(
         keys = ["checkout:{order.user_id}:{idempotency_key}", "product:{order.product_id}"],
         ttl = "5s",
-        wait = "3s",
+        wait = "5s",
+        max_hold = "30s",
         remember = "24h",
         request = &order,
         database = self.pool,

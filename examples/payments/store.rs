@@ -15,6 +15,13 @@ const PRODUCT: i64 = 9921;
 /// The maximum number of attempts to create the tables. An attempt can fail if another process is creating them too.
 const SET_UP_ATTEMPTS: u32 = 10;
 
+/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that an
+/// overloaded pool keeps committing.
+const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(crate) enum Database {
     File(PathBuf),
     Postgres(String),
@@ -31,7 +38,7 @@ pub(crate) async fn open(database: Database, stock: u32) -> Result<AnyPool, Box<
         }
     };
     install_default_drivers();
-    let options = AnyPoolOptions::new().acquire_timeout(Duration::from_secs(5));
+    let options = AnyPoolOptions::new().acquire_timeout(STARTUP_TIMEOUT);
     let pool = options.connect(&url).await?;
     let mut attempts = 1..SET_UP_ATTEMPTS;
     while let Err(error) = set_up(&pool, stock).await {
@@ -42,7 +49,9 @@ pub(crate) async fn open(database: Database, stock: u32) -> Result<AnyPool, Box<
         sleep(Duration::from_millis(100)).await;
     }
     transaction::create_table(&pool).await?;
-    Ok(pool)
+    pool.close().await;
+    let options = AnyPoolOptions::new().acquire_timeout(POOL_TIMEOUT);
+    Ok(options.connect_lazy(&url)?)
 }
 
 /// Builds the connection URL for a SQLite file, escaping special characters in its path.

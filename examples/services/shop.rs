@@ -14,6 +14,13 @@ use tokio::sync::Semaphore;
 
 use crate::provider::Provider;
 
+/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that an
+/// overloaded pool keeps committing.
+const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How many payments of each kind (card or debit) may run concurrently per database connection.
 ///
 /// A card payment waits for the pool three times before the charge and twice after it, so without a limit, an overload
@@ -46,11 +53,14 @@ pub(crate) fn setting(name: &str) -> Result<String> {
 
 impl Shop {
     pub(crate) async fn from_env() -> Result<Self> {
-        let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
+        let url = setting("DATABASE_URL")?;
+        let startup = PgPoolOptions::new().acquire_timeout(STARTUP_TIMEOUT);
+        let startup = startup.connect(&url).await?;
+        create_table(&startup).await?;
+        startup.close().await;
         let size = env::var("POOL_SIZE").map_or(Ok(10), |size| size.parse())?;
-        let pool = pool.max_connections(size);
-        let db = pool.connect(&setting("DATABASE_URL")?).await?;
-        create_table(&db).await?;
+        let pool = PgPoolOptions::new().acquire_timeout(POOL_TIMEOUT);
+        let db = pool.max_connections(size).connect_lazy(&url)?;
         Ok(Self {
             provider: Provider::new(&setting("PROVIDER")?)?,
             card_slots: Arc::new(Semaphore::new(slot_count(&db).try_into()?)),

@@ -107,3 +107,16 @@ async fn a_sale_survives_a_hang_up_and_sigterm() {
     let (_process, address) = start(&postgres, &fleet).await;
     assert_eq!(order(&address, KEY, 7, 9921).await, receipt(7, 49));
 }
+
+#[tokio::test]
+async fn it_starts_although_the_database_is_slow_to_connect() {
+    let (postgres, fleet) = (Postgres::start(), Fleet::start(1));
+    let delay_connections = |seconds| {
+        postgres.query(&format!("ALTER SYSTEM SET pre_auth_delay = {seconds}"));
+        postgres.query("SELECT pg_reload_conf()");
+    };
+    delay_connections(2);
+    let (_process, address) = start(&postgres, &fleet).await;
+    delay_connections(0);
+    assert_eq!(order(&address, KEY, 7, 9921).await, receipt(7, 49));
+}

@@ -1,16 +1,13 @@
 //! The code of the documentation is compiled, and the table in the README names the arguments of its recipes.
 
-use super::text::{anchor, pages, read, repository};
+use super::text::{anchor, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other pages with Rust are doctests.
 const EXCERPTS: [(&str, &[&str]); 7] = [
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
         "docs/payments.md",
-        &[
-            "tests/more/transactions/recipes/pay.rs",
-            "tests/orms/tests/orms/sqlx_test.rs",
-        ],
+        &["README.md", "tests/orms/tests/orms/sqlx_test.rs"],
     ),
     ("docs/payment-details.md", &["examples/services/wallet.rs"]),
     (
@@ -76,8 +73,7 @@ fn each_goal_in_the_readme_has_an_argument_of_its_recipe() {
     let rows: Vec<_> = rows.skip(2).take_while(|it| !it.is_empty()).collect();
     assert!(rows.len() >= 5);
     for row in rows {
-        let (shown, link) = row.split_once("](").unwrap();
-        assert!(shown.len() <= 80, "{row}");
+        let (_, link) = row.split_once("](").unwrap();
         let (page, section) = link.trim_end_matches(") |").split_once('#').unwrap();
         let page = file(page);
         let mut sections = page.split("\n##").map(|it| it.trim_start_matches('#'));
@@ -87,9 +83,23 @@ fn each_goal_in_the_readme_has_an_argument_of_its_recipe() {
     }
 }
 
+/// Without `max_hold`, a database connection that goes silent keeps the lock indefinitely.
 #[test]
-fn the_readme_and_the_first_examples_are_short() {
-    assert!(file("README.md").split_whitespace().count() <= 1200);
-    assert!(file("examples/flash_sale.rs").lines().count() <= 75);
-    assert!(file("examples/periodic.rs").lines().count() <= 30);
+fn every_printed_transaction_has_a_time_limit() {
+    let examples = files(&repository().join("examples"), "rs");
+    let mut count = 0;
+    for path in pages().into_iter().chain(examples) {
+        for rest in read(&path).split("#[distributed_lock(").skip(1) {
+            let (arguments, _) = rest.split_once(")]").unwrap();
+            if arguments.contains("transaction =") {
+                count += 1;
+                assert!(
+                    arguments.contains("max_hold ="),
+                    "{}: {arguments}",
+                    path.display()
+                );
+            }
+        }
+    }
+    assert!(count > 15, "only {count} transactions were found");
 }

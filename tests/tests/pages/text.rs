@@ -12,7 +12,7 @@ pub(super) fn read(path: &Path) -> String {
 }
 
 /// Returns the files with this extension, including those in subfolders.
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+pub(super) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut found = Vec::new();
     for path in entries.map(|entry| entry.expect("the folder is readable").path()) {

@@ -88,7 +88,7 @@ async fn apply(shop: &Shop, order: &Order, intent: Intent) -> Result<Outcome> {
 
 /// Stores the intent on the order, unless the order is closed or already has one. An intent that is not stored is never
 /// confirmed, so it moves no money.
-#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s",
+#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s", max_hold = "30s",
     database = shop.db, transaction = tx, redis = optional)]
 async fn attach(shop: &Shop, order: &Order, intent: &str) -> Result<()> {
     let sql = "UPDATE orders SET intent = $2, intent_cents = $3
@@ -100,7 +100,7 @@ async fn attach(shop: &Shop, order: &Order, intent: &str) -> Result<()> {
 
 /// Closes the order, and fulfils it or releases its stock. Changes nothing if the order has been closed or given an
 /// intent since it was read.
-#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s",
+#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s", max_hold = "30s",
     database = shop.db, transaction = tx, redis = optional)]
 async fn close(shop: &Shop, order: &Order, state: State) -> Result<Outcome> {
     let sql = "UPDATE orders SET state = $2

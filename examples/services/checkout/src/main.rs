@@ -29,6 +29,13 @@ use recovery::Recovery;
 use shop::Shop;
 use stripe::Stripe;
 
+/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that an
+/// overloaded pool keeps committing.
+const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long running work gets to finish at shutdown. By default, Kubernetes kills the process 30 seconds after SIGTERM.
 const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
@@ -61,8 +68,9 @@ async fn main() -> Result<()> {
         (url, key.to_owned(), secret.to_owned(), bank)
     };
     let mode = checked_mode(&key, listener.local_addr()?)?;
-    let pool = PgPoolOptions::new().acquire_timeout(Duration::from_secs(10));
-    let db = pool.connect(&setting("DATABASE_URL")?).await;
+    let database_url = setting("DATABASE_URL")?;
+    let pool = |timeout| PgPoolOptions::new().acquire_timeout(timeout);
+    let db = pool(STARTUP_TIMEOUT).connect(&database_url).await;
     let db = db.context("cannot connect to DATABASE_URL")?;
     database::create_tables(&db).await?;
     // Check after `create_tables`, because a real login needs its tables, but before `open_shop`, so that a rejected
@@ -72,6 +80,8 @@ async fn main() -> Result<()> {
     }
     let stripe = Stripe::new(url, key)?;
     let id = database::open_shop(&db, mode).await?;
+    db.close().await;
+    let db = pool(POOL_TIMEOUT).connect_lazy(&database_url)?;
     let shop = Shop { id, db, stripe };
 
     let recovery = Recovery::new(shop.clone(), locks.clone());

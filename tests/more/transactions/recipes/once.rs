@@ -5,6 +5,9 @@ use super::replica;
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Fleet, eventually_async};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, UnixStream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const BOOKS: &str = "SELECT (SELECT count(*) FROM bookings), (SELECT paid FROM invoices), min(cents), max(cents) FROM accounts";
@@ -125,6 +128,51 @@ async fn a_crash_of_the_database_commits_nothing_and_a_retry_commits_once() {
     assert_eq!(ended(calls).await.len(), 3);
     assert_eq!(postgres.query(BOOKS), NOTHING);
     retry(&locks, &postgres, &db).await;
+}
+
+/// Opens a pool through a proxy. After a message on the returned channel, the connections stay open but pass no data.
+async fn behind_proxy(postgres: &Postgres) -> (PgPool, watch::Sender<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!(
+        "postgres://tests@{}/postgres",
+        listener.local_addr().unwrap()
+    );
+    let (silence, silenced) = watch::channel(());
+    let socket = postgres.socket();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = UnixStream::connect(&socket).await.unwrap();
+            let mut silenced = silenced.clone();
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = silenced.changed() => std::future::pending().await,
+                    _ = copy_bidirectional(&mut client, &mut server) => {}
+                }
+            });
+        }
+    });
+    (connect(&url, 10).await, silence)
+}
+
+#[tokio::test]
+async fn a_connection_that_goes_silent_frees_the_locks_and_a_retry_commits_once() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
+    let (proxied, silence) = behind_proxy(&postgres).await;
+    let gate = close_gate(&db).await;
+    let locks = fleet.patient_manager().await;
+    let calls = call_each(&locks, &proxied);
+    until(&postgres, WAITING, "3").await;
+    silence.send_replace(());
+    gate.rollback().await.unwrap();
+    let errors = tokio::time::timeout(4 * DEADLINE, ended(calls)).await;
+    let errors = errors.expect("the calls end");
+    let overdue = errors
+        .iter()
+        .filter(|it| it.to_string().contains("max_hold"));
+    assert_eq!(overdue.count(), 3, "{errors:?}");
+    assert_eq!(postgres.query(BOOKS), NOTHING);
+    retry(&fleet.patient_manager().await, &postgres, &db).await;
 }
 
 #[tokio::test]

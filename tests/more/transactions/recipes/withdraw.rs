@@ -1,6 +1,6 @@
 use lock_runtime::distributed_lock;
 
-#[distributed_lock(key = "account:{id}", ttl = "8s", wait = "5s", database = db, transaction = tx)]
+#[distributed_lock(key = "account:{id}", ttl = "8s", wait = "5s", max_hold = "30s", database = db, transaction = tx)]
 async fn withdraw(db: &sqlx::PgPool, id: i64, cents: u32) -> anyhow::Result<()> {
     let sum = sqlx::query_scalar("SELECT coalesce(sum(cents), 0)::bigint FROM entries WHERE account = $1");
     let balance: i64 = sum.bind(id).fetch_one(&mut *tx).await?;

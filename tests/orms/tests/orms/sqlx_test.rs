@@ -11,7 +11,11 @@ async fn a_retry_gets_the_first_booking(db: sqlx::PgPool) -> anyhow::Result<()> 
         .scope(pay(db.clone(), 7, key, 100))
         .await?;
     // Another manager stands for another replica.
-    let retry = LockManager::in_memory().scope(pay(db, 7, key, 100)).await?;
+    let other = LockManager::in_memory();
+    let retry = other.scope(pay(db.clone(), 7, key, 100)).await?;
     assert_eq!(retry, first);
+    let next_key = uuid::Uuid::from_u128(2);
+    let next = other.scope(pay(db, 7, next_key, 100)).await?;
+    assert_ne!(next, first, "another idempotency key makes another booking");
     Ok(())
 }

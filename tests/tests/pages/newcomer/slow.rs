@@ -236,28 +236,52 @@ async fn a_logger_of_the_crate_log_gets_the_errors() {
     line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
 }
 
-#[tokio::test]
-async fn the_payment_is_booked_once() {
-    let (project, source) = readme("payment", "A payment");
-    project.build(
-        &(source
-            + r#"
-        #[tokio::main]
-        async fn main() -> anyhow::Result<()> {
-            let db = sqlx::PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
-            lock_runtime::transaction::create_table(&db).await?;
-            println!("{}", pay(db, 7, uuid::Uuid::from_u128(1), 500).await?);
-            Ok(())
-        }"#),
-    );
-    let postgres = Postgres::start();
-    postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, cents bigint)");
-    for _try in 0..2 {
-        let mut command = project.command(Some("memory()"));
-        command.env("DATABASE_URL", postgres.url());
-        assert_eq!(Peer::start(command).finish().await.1, ["1"]);
+/// Makes two purchases of the same amount, and prints each one's booking or HTTP status. It retries an outage like a
+/// client, because a busy machine can exceed the pool's timeout.
+const TWO_PURCHASES: &str = r#"
+    async fn buy(key: u128) -> anyhow::Result<i64> {
+        let db = open_database(&std::env::var("DATABASE_URL")?).await?;
+        pay(db, 7, uuid::Uuid::from_u128(key), 500).await
     }
-    assert_eq!(postgres.query("SELECT sum(cents) FROM bookings"), "500");
+
+    #[tokio::main]
+    async fn main() {
+        for key in [1, 2] {
+            for _ in 0..10 {
+                match buy(key).await.map_err(|error| error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)) {
+                    Err(500..) => continue,
+                    outcome => println!("{outcome:?}"),
+                }
+                break;
+            }
+        }
+    }"#;
+
+#[tokio::test]
+async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
+    let (project, source) = readme("payment", "A payment");
+    let printed = r#"key = "pay:{customer}:{idempotency_key}""#;
+    let account_first = r#"keys = ["account:{customer}", "pay:{customer}:{idempotency_key}"]"#;
+    let without_braces = r#"key = "pay:{customer}:idempotency_key""#;
+    for (key, second, cents) in [
+        (printed, "Ok(2)", "1000"),
+        (account_first, "Err(422)", "500"),
+        (without_braces, "Err(422)", "500"),
+    ] {
+        project.build(&(replaced(&source, printed, key) + TWO_PURCHASES));
+        let postgres = Postgres::start();
+        postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, cents bigint)");
+        for _try in 0..2 {
+            let mut command = project.command(Some("memory()"));
+            command.env("DATABASE_URL", postgres.url());
+            assert_eq!(
+                Peer::start(command).finish().await.1,
+                ["Ok(1)", second],
+                "{key}"
+            );
+        }
+        assert_eq!(postgres.query("SELECT sum(cents) FROM bookings"), cents);
+    }
 }
 
 #[tokio::test]
