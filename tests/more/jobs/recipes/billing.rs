@@ -1,6 +1,5 @@
 //! The recipe for tenants gives each one invoice, whatever interrupts the night.
 
-use lock_runtime::LockManager;
 use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Disk, Fleet, Postgres, eventually, eventually_async};
 use std::time::{Duration, Instant};
@@ -169,10 +168,6 @@ async fn at_night(fleet: &Fleet) -> LockManager {
     locks
 }
 
-fn start_job(locks: &LockManager, db: PgPool) {
-    tokio::spawn(locks.repeat(move || bill_all(db.clone())));
-}
-
 /// The third invoice will wait until the returned transaction ends.
 async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
     let mut gate = db.begin().await.unwrap();
@@ -196,9 +191,9 @@ async fn each_tenant_gets_one_invoice_after_a_rollout_at_the_third() {
     let db = PgPool::connect(&postgres.url()).await.unwrap();
     let (old, new) = (at_night(&fleet).await, at_night(&fleet).await);
     let gate = close_gate(&db).await;
-    start_job(&old, db.clone());
+    start_billing(&old, db.clone());
     until_at_the_gate(&postgres, "1").await;
-    start_job(&new, db);
+    start_billing(&new, db);
     assert!(old.shutdown(Duration::ZERO).await.stopped > 0);
     gate.rollback().await.unwrap();
     assert_billed_once(&fleet, &postgres).await;
@@ -212,7 +207,7 @@ async fn a_replica_that_loses_its_database_leaves_the_remaining_tenants_to_anoth
     let (locks, gate) = (at_night(&fleet).await, close_gate(&db).await);
     let attempt = tokio::spawn(locks.scope(bill_all(failing.clone())));
     until_at_the_gate(&postgres, "1").await;
-    start_job(&at_night(&fleet).await, db);
+    start_billing(&at_night(&fleet).await, db);
     // The third tenant keeps its connection, so the fourth is the first to fail.
     tokio::join!(failing.close(), gate.rollback()).1.unwrap();
     let error = attempt.await.unwrap().unwrap_err();
@@ -260,7 +255,7 @@ async fn each_tenant_gets_one_invoice_after_an_outage_at_the_third() {
     attempt.await.unwrap().unwrap_err();
     gate.rollback().await.unwrap();
     fleet.servers()[0].restart(Disk::Lose).await;
-    start_job(&at_night(&fleet).await, db);
+    start_billing(&at_night(&fleet).await, db);
     assert_billed_once(&fleet, &postgres).await;
 }
 

@@ -1,6 +1,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
-use lock_runtime::{LockError, distributed_lock};
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use sqlx::PgPool;
+
+fn start_billing(locks: &LockManager, db: PgPool) {
+    // Billing is idempotent, so retry every three minutes of the one-hour catch-up window.
+    tokio::spawn(locks.repeat(move || bill_all(db.clone())).attempts(20));
+}
 
 #[distributed_lock(key = "cron:billing", ttl = "10s", max_hold = "45m", cron = "0 3 * * *", zone = "Europe/Berlin", lease = lease)]
 async fn bill_all(db: PgPool) -> anyhow::Result<()> {

@@ -30,7 +30,7 @@ async fn main() -> anyhow::Result<()> {
     let locks = builder.wall_clock(move || now + began.elapsed()).build()?;
     let db = PgPool::connect(&var("DATABASE_URL")?).await?;
     lock_runtime::transaction::create_table(&db).await?;
-    tokio::spawn(locks.repeat(move || bill_all(db.clone())));
+    start_billing(&locks, db);
     terminate.recv().await;
     let shutdown = locks.shutdown(Duration::from_secs(60));
     tokio::join!(biased; shutdown, async { SHUTDOWN_STARTED.notify_one() });
