@@ -9,7 +9,7 @@
 //! - [`exclusion`]: detects two holders at the same time
 //! - [`servers`]: starts servers, counts commands, and finds keys that were left behind
 //! - [`distance`]: delays the answers of a server
-//! - [`limiter`]: limits the requests per second of a server
+//! - [`limiter`]: limits the commands per second of a server
 //! - [`results`], [`report`], [`figures`]: tables, goals and numbers
 //! - [`machine`]: describes the machine
 

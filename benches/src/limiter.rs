@@ -1,4 +1,4 @@
-//! A proxy that limits a Redis server to a fixed number of requests per second.
+//! A proxy that limits a Redis server to a fixed number of commands per second.
 //!
 //! A small machine cannot saturate an ordinary server. Behind this proxy, a light load has the same effect: the
 //! requests of all connections wait in one queue, and are served in order even if their callers have timed out.
@@ -26,6 +26,11 @@ use tokio_rustls::rustls::{ServerConfig, crypto};
 /// would lower the rate. Idle time is never made up.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
+/// The number of commands that a script counts as. A release runs three: the script, its `GET` and its `DEL`.
+///
+/// If releases were as cheap as acquires, a surge of long calls would build up too small a backlog of them.
+pub const SCRIPT_COST: u32 = 3;
+
 /// A rate-limiting proxy on its own thread. Dropping it closes its connections and ends the thread.
 #[derive(Debug)]
 pub struct Limiter {
@@ -38,6 +43,18 @@ struct Request {
     bytes: Vec<u8>,
     /// Leads to the server, and is closed once the client has disconnected.
     connection: UnboundedSender<Vec<u8>>,
+}
+
+impl Request {
+    /// The native releases of newer servers count as scripts, so that all libraries have the same capacity there too.
+    fn cost(&self) -> u32 {
+        // The command's name follows the lengths of the array and of the name.
+        let name = self.bytes.split(|&byte| byte == b'\n').nth(2);
+        match name.unwrap_or_default().trim_ascii_end() {
+            b"EVAL" | b"EVALSHA" | b"DELEX" | b"DELIFEQ" => SCRIPT_COST,
+            _ => 1,
+        }
+    }
 }
 
 impl Limiter {
@@ -104,7 +121,7 @@ fn acceptor(certificate: &Certificate) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-/// Passes one request per interval to the server.
+/// Passes one command per interval to the server.
 async fn pace(
     mut requests: UnboundedReceiver<Request>,
     interval: Duration,
@@ -129,8 +146,9 @@ async fn pace(
         if due > now {
             sleep_until(due).await;
         }
+        let cost = request.cost();
         if request.connection.send(request.bytes).is_ok() {
-            due += interval;
+            due += interval * cost;
         }
     }
 }

@@ -25,8 +25,8 @@ use lock_benches::processes::{CHILD, run_child};
 use lock_benches::report::Report;
 use setup::{NODES, Setup};
 
-const ROWS: [u8; 23] = [
-    1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27,
+const ROWS: [u8; 24] = [
+    1, 2, 3, 4, 6, 7, 10, 11, 12, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28,
 ];
 
 fn main() {
@@ -90,6 +90,7 @@ async fn run(rows: &[u8]) {
             25 => overload::pause(report).await,
             26 => overload::surge(report).await,
             27 => overload::variants(report).await,
+            28 => overload::shared_server(report).await,
             _ => unreachable!("`rows` has checked the numbers"),
         }
         println!("(row {row}: {:.0?})\n", row_started.elapsed());

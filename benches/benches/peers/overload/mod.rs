@@ -1,10 +1,15 @@
-//! Rows 25 to 27: whether the service recovers after its servers pause, or get more calls than they can handle.
+//! Rows 25 to 28: servers that pause, get more calls than they can handle, or are shared with another application.
 //!
-//! Each server is behind a proxy that passes 500 requests per second, so the capacity is 250 plain calls per second.
+//! Except for the shared one, each server is behind a proxy that passes 1,000 commands per second. A script counts as
+//! three, so the capacity is 250 plain calls per second. Before Redis 7, an acquire is a script too, so these rows need
+//! Redis 7 or later.
+//!
 //! Calls arrive at random on the service replicas, and each replica also holds one lock throughout, like a running job.
 //!
-//! Both libraries keep their default response timeout: 250 ms for this one, and 500 ms for `rslock`.
+//! Both libraries keep their default response timeout: 250 ms for this one, and 500 ms for `rslock`. On the shared
+//! server, this one also runs with 500 ms.
 
+mod neighbour;
 mod replica;
 mod scenario;
 mod service;
@@ -19,14 +24,17 @@ use lock_benches::report::Report;
 use lock_benches::results::Results;
 
 use crate::degraded::side_by_side;
-use scenario::{Incident, Kind, Scenario};
+use scenario::{CAPACITY, Incident, Kind, Scenario};
 use service::Service;
+use summary::Goals;
 use workload::Outcome;
 
 type Named = (&'static str, Scenario);
 
 /// Longer than the TTL, so that a held lock needs a renewal during the peak.
 const PEAK: (f64, Duration) = (3.0, Duration::from_secs(10));
+/// Long bodies delay the backlog of releases, which must then last for a TTL to show whether held locks expire.
+const LONG_PEAK: (f64, Duration) = (3.0, Duration::from_secs(20));
 
 /// With more, two cores are saturated, and the results show a shortage of CPU time instead of overloaded servers.
 const CONCURRENT_VARIANTS: usize = 2;
@@ -35,6 +43,19 @@ const SHORT_PAUSE: Scenario = Scenario::new(Incident::Pause(Duration::from_milli
 const LONG_PAUSE: Scenario = Scenario::new(Incident::Pause(Duration::from_secs(2)), 0.8);
 const STEPS: Scenario = Scenario::new(Incident::Surge(&[(1.3, Duration::from_secs(6)), PEAK]), 0.6);
 const JUMP: Scenario = Scenario::new(Incident::Surge(&[PEAK]), 0.6);
+const LONG_CALLS: Scenario = Scenario {
+    body: Duration::from_secs(2),
+    ..Scenario::new(Incident::Surge(&[LONG_PEAK]), 0.6)
+};
+const SHARED: Scenario = Scenario {
+    servers: 1,
+    replicas: 2,
+    wait: Duration::ZERO,
+    ..Scenario::new(
+        Incident::Neighbour(Duration::from_secs(15)),
+        60.0 / CAPACITY,
+    )
+};
 const RESET: Scenario = Scenario::new(Incident::Reset, 0.8);
 
 pub(crate) async fn pause(report: &mut Report) {
@@ -47,8 +68,8 @@ pub(crate) async fn pause(report: &mut Report) {
 
 pub(crate) async fn surge(report: &mut Report) {
     let scenarios = [
-        ("26. surge to 1.3 and then 3 times the capacity", STEPS),
-        ("26. sudden surge to 3 times the capacity", JUMP),
+        ("26. surge to 3 times the capacity, 20 ms body", JUMP),
+        ("26. surge to 3 times the capacity, 2 s body", LONG_CALLS),
     ];
     compare(report, &scenarios).await;
 }
@@ -71,12 +92,13 @@ async fn compare(report: &mut Report, scenarios: &[Named]) {
     for ((title, _), pair) in scenarios.iter().zip(ours.into_iter().zip(theirs)) {
         let results = <[_; 2]>::from(pair);
         summary::print(title, &results);
-        summary::check(report, title, &results);
+        Goals::new(report, title, &results).check_all();
     }
 }
 
 pub(crate) async fn variants(report: &mut Report) {
     let long_wait = Duration::from_secs(5);
+    // Variants of similar duration are adjacent, because a batch takes as long as its slowest one.
     let scenarios = [
         (
             "pause, no wait",
@@ -86,7 +108,6 @@ pub(crate) async fn variants(report: &mut Report) {
         ("pause, one server", LONG_PAUSE.with(|it| it.servers = 1)),
         ("pause, five servers", LONG_PAUSE.with(|it| it.servers = 5)),
         ("pause, 50 replicas", LONG_PAUSE.with(|it| it.replicas = 50)),
-        ("reset", RESET),
         ("reset, TLS", RESET.with(|it| it.has_tls = true)),
         ("surge, 5 s wait", JUMP.with(|it| it.wait = long_wait)),
         ("surge, no wait", JUMP.with(|it| it.wait = Duration::ZERO)),
@@ -114,6 +135,8 @@ pub(crate) async fn variants(report: &mut Report) {
             "surge, `remember`",
             JUMP.with(|it| it.kind = Kind::Remember),
         ),
+        ("surge, 1.3 and then 3 times", STEPS),
+        ("reset", RESET),
     ];
     let mut results = Vec::new();
     for batch in scenarios.chunks(CONCURRENT_VARIANTS) {
@@ -125,8 +148,28 @@ pub(crate) async fn variants(report: &mut Report) {
     );
     for result in &results {
         let title = format!("27. {}", result.name);
-        summary::check(report, &title, std::slice::from_ref(result));
+        Goals::new(report, &title, std::slice::from_ref(result)).check_recovery();
     }
+}
+
+/// The load is light, so the libraries run at the same time.
+pub(crate) async fn shared_server(report: &mut Report) {
+    let title = "28. a shared server with 160 ms of queued work";
+    let rslock_timeout = Some(Duration::from_millis(500));
+    let scenarios = [
+        (Contender::Ours.name(), SHARED),
+        (
+            "`node_timeout` of 500 ms",
+            SHARED.with(|it| it.node_timeout = rslock_timeout),
+        ),
+        (
+            Contender::Rslock.name(),
+            SHARED.with(|it| it.contender = Contender::Rslock),
+        ),
+    ];
+    let results = together(&scenarios).await;
+    summary::print_shared_server(title, &results);
+    Goals::new(report, title, &results).check_all();
 }
 
 /// Runs the scenarios at the same time, each on its own servers.

@@ -6,13 +6,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lock_benches::clients::Contender;
-use lock_benches::limiter::Limiter;
 use lock_runtime::{LockError, LockManager, LockManagerBuilder, NodeSpec, Tls};
 use lock_tests::{Authority, DEADLINE, ready};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::scenario::{BODY, Kind, Scenario, TTL};
+use super::scenario::{Kind, Scenario, TTL};
 
 /// The default of `rslock` for the longest pause between two attempts.
 const RSLOCK_PAUSE: Duration = Duration::from_millis(200);
@@ -25,19 +24,22 @@ pub(super) enum Replica {
 
 impl Replica {
     pub(super) async fn connect(
-        contender: Contender,
-        limiters: &[Limiter],
+        scenario: &Scenario,
+        urls: &[String],
         authority: Option<&Authority>,
     ) -> Self {
-        let urls = limiters.iter().map(Limiter::url);
-        if contender == Contender::Rslock {
+        let urls = urls.iter().map(String::as_str);
+        if scenario.contender == Contender::Rslock {
             return Self::Rslock(rslock::LockManager::new(urls.collect()));
         }
         let nodes = urls.map(NodeSpec::from).map(|node| match authority {
             Some(authority) => node.tls(Tls::new().ca_pem(authority.pem())),
             None => node,
         });
-        let builder = nodes.fold(LockManager::builder(), LockManagerBuilder::node);
+        let mut builder = nodes.fold(LockManager::builder(), LockManagerBuilder::node);
+        if let Some(node_timeout) = scenario.node_timeout {
+            builder = builder.node_timeout(node_timeout);
+        }
         let locks = builder.build().expect("the settings are invalid");
         ready(&locks).await;
         Self::Ours(locks)
@@ -52,10 +54,11 @@ impl Replica {
 
     /// Makes one call for a random `id`, and returns whether it succeeded.
     pub(super) fn call(&self, scenario: &Scenario, id: u64) -> BoxFuture<'static, bool> {
+        let Scenario { wait, body, .. } = *scenario;
         let key = format!("order:{id}");
         let locks = match self {
             Self::Ours(locks) => locks,
-            Self::Rslock(locks) => return rslock_call(locks.clone(), key, scenario.wait).boxed(),
+            Self::Rslock(locks) => return rslock_call(locks.clone(), key, wait, body).boxed(),
         };
         let request = match scenario.kind {
             Kind::Plain | Kind::Remember => locks.lock(key),
@@ -64,14 +67,14 @@ impl Replica {
             Kind::SeveralKeys => locks.lock_all((0..3).map(|item| format!("{key}:{item}"))),
             Kind::Fenced => locks.lock(key).fenced(true),
         };
-        let request = request.ttl(TTL).wait(scenario.wait);
+        let request = request.ttl(TTL).wait(wait);
         if scenario.kind == Kind::Remember {
             let request = request.remember(Duration::from_secs(3600)).request(&id);
-            let call = request.run(move |_| sleep(BODY).map(move |()| Ok::<_, LockError>(id)));
+            let call = request.run(move |_| sleep(body).map(move |()| Ok::<_, LockError>(id)));
             call.map(|result| matches!(result, Ok(Ok(_)))).boxed()
         } else {
             request
-                .run(|_| sleep(BODY))
+                .run(move |_| sleep(body))
                 .map(|result| result.is_ok())
                 .boxed()
         }
@@ -102,12 +105,17 @@ impl Replica {
 }
 
 /// `rslock` limits the number of attempts but not their duration, so this repeats single attempts until `wait` is over.
-async fn rslock_call(mut locks: rslock::LockManager, key: String, wait: Duration) -> bool {
+async fn rslock_call(
+    mut locks: rslock::LockManager,
+    key: String,
+    wait: Duration,
+    body: Duration,
+) -> bool {
     locks.set_retry(1, RSLOCK_PAUSE);
     let deadline = Instant::now() + wait;
     loop {
         if let Ok(lock) = locks.lock(key.as_str(), TTL).await {
-            sleep(BODY).await;
+            sleep(body).await;
             lock.release().await;
             return true;
         }

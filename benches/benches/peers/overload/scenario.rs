@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use lock_benches::clients::Contender;
+use lock_benches::limiter::SCRIPT_COST;
 
-/// The rate at which each server handles requests.
-pub(super) const REQUESTS_PER_SECOND: u32 = 500;
-/// Plain calls per second. Each call sends an acquire and a release to every server.
-pub(super) const CAPACITY: f64 = REQUESTS_PER_SECOND as f64 / 2.0;
+/// The rate at which each limited server handles commands.
+pub(super) const COMMANDS_PER_SECOND: u32 = 1000;
+/// Plain calls per second. Each call sends a `SET` and a release script to every server.
+pub(super) const CAPACITY: f64 = COMMANDS_PER_SECOND as f64 / (1 + SCRIPT_COST) as f64;
 pub(super) const TTL: Duration = Duration::from_secs(8);
 pub(super) const BODY: Duration = Duration::from_millis(20);
 pub(super) const JOB_PERIOD: Duration = Duration::from_secs(1);
@@ -22,6 +23,10 @@ pub(super) struct Scenario {
     pub(super) servers: usize,
     pub(super) replicas: usize,
     pub(super) wait: Duration,
+    /// Must be below a third of the TTL, because the capacity does not allow for renewals.
+    pub(super) body: Duration,
+    /// Replaces this library's default.
+    pub(super) node_timeout: Option<Duration>,
     pub(super) has_tls: bool,
     /// Whether all replicas also compete for a job and for leadership.
     pub(super) has_job_and_leader: bool,
@@ -35,6 +40,8 @@ pub(super) enum Incident {
     Reset,
     /// The load rises in steps. Each has a multiple of the capacity, and a duration.
     Surge(&'static [(f64, Duration)]),
+    /// Another application keeps work queued for this time. The servers have no rate limit.
+    Neighbour(Duration),
 }
 
 /// What a call locks, and how.
@@ -62,6 +69,8 @@ impl Scenario {
             servers: 3,
             replicas: 10,
             wait: Duration::from_secs(2),
+            body: BODY,
+            node_timeout: None,
             has_tls: false,
             has_job_and_leader: false,
         }

@@ -1,4 +1,4 @@
-//! Rate-limited servers, their service replicas, and the work that runs on those throughout.
+//! The servers, their service replicas, and the work that runs on those throughout.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use lock_tests::{Authority, Fleet};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::neighbour;
 use super::replica::Replica;
-use super::scenario::{BODY, JOB_PERIOD, REQUESTS_PER_SECOND, Scenario, TTL};
+use super::scenario::{BODY, COMMANDS_PER_SECOND, Incident, JOB_PERIOD, Scenario, TTL};
 
 #[derive(Default)]
 pub(super) struct Counts {
@@ -30,27 +31,34 @@ pub(super) struct Service {
     pub(super) counts: Arc<Counts>,
     pub(super) replicas: Vec<Replica>,
     pub(super) limiters: Vec<Limiter>,
-    _fleet: Fleet,
+    pub(super) fleet: Fleet,
 }
 
 impl Service {
     pub(super) async fn start(scenario: &Scenario) -> Self {
-        let fleet = servers::start(scenario.servers).await;
         let authority = scenario.has_tls.then(Authority::default);
         let certificate = authority.as_ref().map(Authority::certificate);
-        let limiters = fleet.servers().iter().map(|server| {
-            Limiter::start(server.address(), REQUESTS_PER_SECOND, certificate.as_ref())
-        });
+        let mut limiters = Vec::new();
+        let (urls, fleet) = if let Incident::Neighbour(_) = scenario.incident {
+            let fleet = neighbour::start_servers(scenario.servers).await;
+            (fleet.urls(), fleet)
+        } else {
+            let fleet = servers::start(scenario.servers).await;
+            limiters.extend(fleet.servers().iter().map(|server| {
+                Limiter::start(server.address(), COMMANDS_PER_SECOND, certificate.as_ref())
+            }));
+            let urls = limiters.iter().map(|limiter| limiter.url().to_owned());
+            (urls.collect(), fleet)
+        };
         let mut service = Self {
             tasks: JoinSet::new(),
             counts: Arc::default(),
             replicas: Vec::new(),
-            limiters: limiters.collect(),
-            _fleet: fleet,
+            limiters,
+            fleet,
         };
         for index in 0..scenario.replicas {
-            let replica =
-                Replica::connect(scenario.contender, &service.limiters, authority.as_ref()).await;
+            let replica = Replica::connect(scenario, &urls, authority.as_ref()).await;
             let held = replica.hold(format!("held:{index}")).await;
             let counts = Arc::clone(&service.counts);
             service.tasks.spawn(async move {

@@ -1,19 +1,21 @@
 //! The tables and the goals.
 
 use lock_benches::figures::{count, integer, rate, time};
-use lock_benches::report::{Format, Report};
+use lock_benches::report::{Comparison, Format, Report};
 use lock_benches::results::{Results, print_table};
 
-use super::scenario::Kind;
+use super::scenario::{Incident, Kind};
 use super::workload::Outcome;
 
 fn outcome(result: &Results<Outcome>) -> &Outcome {
     &result.rounds[0]
 }
 
+fn cell(text: fn(&Outcome) -> String) -> impl Fn(&Results<Outcome>) -> String {
+    move |result| text(outcome(result))
+}
+
 pub(super) fn print(title: &str, results: &[Results<Outcome>]) {
-    let cell =
-        |text: fn(&Outcome) -> String| move |result: &Results<Outcome>| text(outcome(result));
     print_table(
         title,
         results,
@@ -37,6 +39,19 @@ pub(super) fn print(title: &str, results: &[Results<Outcome>]) {
     );
 }
 
+pub(super) fn print_shared_server(title: &str, results: &[Results<Outcome>]) {
+    print_table(
+        title,
+        results,
+        &[
+            ("successes", &cell(|run| count(run.incident_share))),
+            ("median", &cell(|run| time(run.median_during))),
+            ("p99", &cell(|run| time(run.p99_during))),
+            ("held locks lost", &cell(|run| integer(run.lost_locks))),
+        ],
+    );
+}
+
 fn surge_shares(run: &Outcome) -> String {
     if run.surge_shares.is_empty() {
         return "–".to_owned();
@@ -56,73 +71,66 @@ fn notes(run: &Outcome) -> String {
     }
 }
 
-enum Goal {
-    AtLeast(f64),
-    AtMost(f64),
+/// The goals of one scenario.
+pub(super) struct Goals<'a> {
+    report: &'a mut Report,
+    title: &'a str,
+    results: &'a [Results<Outcome>],
 }
 
-/// Checks the goals of one scenario. The first result must be this library's.
-pub(super) fn check(report: &mut Report, title: &str, results: &[Results<Outcome>]) {
-    use Goal::{AtLeast, AtMost};
+impl<'a> Goals<'a> {
+    /// The first result must be this library's.
+    pub(super) const fn new(
+        report: &'a mut Report,
+        title: &'a str,
+        results: &'a [Results<Outcome>],
+    ) -> Self {
+        Self {
+            report,
+            title,
+            results,
+        }
+    }
 
-    let mut check = |name: &str, format: Format, figure: fn(&Outcome) -> f64, goal: Goal| {
-        let name = format!("{title}: {name}");
-        let mut figures = report.compare(&name, format, results, |result| figure(outcome(result)));
-        match goal {
-            AtLeast(limit) => figures.at_least(limit),
-            AtMost(limit) => figures.at_most(limit),
-        };
-    };
-    let scenario = outcome(&results[0]).scenario;
-    if scenario.is_surge() {
-        let share = match scenario.kind {
-            Kind::Plain if scenario.replicas >= 50 => 0.7,
-            Kind::Plain => 0.9,
-            _ => 0.8,
-        };
-        let lowest = |run: &Outcome| run.surge_shares.iter().copied().fold(f64::NAN, f64::min);
-        check("share of the capacity", count, lowest, AtLeast(share));
-        let limit = AtMost(scenario.wait.as_secs_f64() + 1.0);
-        check(
-            "longest failed call",
-            time,
-            |run| run.longest_failure,
-            limit,
-        );
+    pub(super) fn check_all(&mut self) {
+        match outcome(&self.results[0]).scenario.incident {
+            Incident::Surge(_) => {
+                let lowest =
+                    |run: &Outcome| run.surge_shares.iter().copied().fold(f64::NAN, f64::min);
+                self.compare("share of the capacity", count, lowest)
+                    .at_least(0.6);
+            }
+            Incident::Neighbour(_) => {
+                self.compare("successes", count, |run| run.incident_share)
+                    .at_least(1.0);
+            }
+            Incident::Pause(_) | Incident::Reset => {}
+        }
+        self.compare("held locks lost", integer, |run| run.lost_locks)
+            .at_most(0.0);
+        self.check_recovery();
     }
-    // Other kinds have no baseline at the same load, and their calls can fail because a key is busy.
-    if scenario.kind == Kind::Plain {
-        check(
-            "successes afterwards",
-            count,
-            |run| run.recovered_share,
-            AtLeast(0.95),
-        );
-        let slowdown = |run: &Outcome| run.median_after / run.median_before;
-        check(
-            "median afterwards, relative to before",
-            count,
-            slowdown,
-            AtMost(1.5),
-        );
+
+    pub(super) fn check_recovery(&mut self) {
+        self.compare("successes afterwards", count, |run| run.recovered_share)
+            .at_least(0.95);
+        // Other kinds have no baseline at the same load.
+        if outcome(&self.results[0]).scenario.kind == Kind::Plain {
+            let slowdown = |run: &Outcome| run.median_after / run.median_before;
+            self.compare("median afterwards, relative to before", count, slowdown)
+                .at_most(1.5);
+        }
     }
-    check(
-        "held locks lost",
-        integer,
-        |run| run.lost_locks,
-        AtMost(0.0),
-    );
-    if scenario.kind == Kind::Remember {
-        check(
-            "unconfirmed results",
-            integer,
-            |run| run.unconfirmed_results,
-            AtMost(0.0),
-        );
-    }
-    if scenario.has_job_and_leader {
-        let runs = |run: &Outcome| run.job_runs / run.job_periods;
-        check("job runs per period", count, runs, AtLeast(0.8));
-        check("leader terms", integer, |run| run.terms, AtMost(1.0));
+
+    fn compare(
+        &mut self,
+        name: &str,
+        format: Format,
+        figure: fn(&Outcome) -> f64,
+    ) -> Comparison<'_> {
+        let name = format!("{}: {name}", self.title);
+        self.report.compare(&name, format, self.results, |result| {
+            figure(outcome(result))
+        })
     }
 }

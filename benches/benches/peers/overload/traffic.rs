@@ -12,7 +12,7 @@ use super::replica::Replica;
 use super::scenario::Scenario;
 
 const SEED: u64 = 1;
-/// A call that outlasts its `wait` by this time is cancelled, and counts as failed.
+/// A call that outlasts its `wait` and its body by this time is cancelled, and counts as failed.
 const MAX_OVERRUN: Duration = Duration::from_secs(5);
 
 pub(super) type Period = Range<Instant>;
@@ -66,7 +66,7 @@ impl<'a> Traffic<'a> {
         let replica = &self.replicas[self.random.usize(..self.replicas.len())];
         let arrived = Instant::now();
         let call = replica.call(self.scenario, self.random.u64(..));
-        let call = timeout(self.scenario.wait + MAX_OVERRUN, call);
+        let call = timeout(self.scenario.wait + self.scenario.body + MAX_OVERRUN, call);
         let ended = Arc::clone(&self.ended);
         self.running.spawn(async move {
             let is_success = call.await.unwrap_or(false);

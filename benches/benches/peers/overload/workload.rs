@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use lock_benches::limiter::Limiter;
 
+use super::neighbour;
 use super::scenario::{CAPACITY, Incident, JOB_PERIOD, Kind, Scenario};
 use super::service::Service;
 use super::traffic::Traffic;
 
 const BEFORE: Duration = Duration::from_secs(3);
-/// The time allowed for recovery. After a surge, and for latency, the `wait` is added.
+/// The time allowed for recovery. After a surge, and for latency, the `wait` and the body are added.
 const RECOVERY: Duration = Duration::from_secs(3);
 /// How long the run continues after the recovery. Together they last a TTL, so a lock that is not renewed expires.
 const AFTER: Duration = Duration::from_secs(5);
@@ -24,11 +25,15 @@ pub(super) struct Outcome {
     pub(super) capacity: f64,
     /// The throughput in each step of a surge, as a share of the capacity.
     pub(super) surge_shares: Vec<f64>,
+    /// The share of the incident's calls that succeeded.
+    pub(super) incident_share: f64,
     /// The share of calls that succeeded after the time allowed for recovery.
     pub(super) recovered_share: f64,
     pub(super) longest_failure: f64,
     /// Before the incident. For other calls than plain ones, this is the first step of the ramp.
     pub(super) median_before: f64,
+    pub(super) median_during: f64,
+    pub(super) p99_during: f64,
     pub(super) median_after: f64,
     pub(super) p99_after: f64,
     pub(super) lost_locks: f64,
@@ -70,18 +75,23 @@ pub(super) async fn measure(service: &Service, scenario: &Scenario) -> Outcome {
         Incident::Reset => service.limiters.iter().for_each(Limiter::reset),
         Incident::Surge(steps) => {
             for &(load, time) in steps {
-                surge.push(traffic.offer(load * capacity, time).await);
+                let step = traffic.offer(load * capacity, time).await;
+                // Calls that end earlier acquired their locks before this step.
+                surge.push(step.start + scenario.body..step.end + scenario.body);
             }
+        }
+        Incident::Neighbour(time) => {
+            neighbour::during(&service.fleet, traffic.offer(normal, time)).await;
         }
     }
     let job_runs = counts.job_runs.load(Relaxed) - runs_before;
     let job_periods = started.elapsed().div_duration_f64(JOB_PERIOD).round();
 
-    let after = traffic
-        .offer(normal, scenario.wait + RECOVERY + AFTER)
-        .await;
+    let settling = scenario.wait + scenario.body + RECOVERY;
+    let after = traffic.offer(normal, settling + AFTER).await;
     let calls = traffic.finish().await;
-    let settled = after.start + scenario.wait + RECOVERY..after.end;
+    let incident = started..after.start;
+    let settled = after.start + settling..after.end;
     let recovered = if scenario.is_surge() {
         settled.clone()
     } else {
@@ -92,9 +102,12 @@ pub(super) async fn measure(service: &Service, scenario: &Scenario) -> Outcome {
         scenario: *scenario,
         capacity,
         surge_shares: surge_shares.collect(),
+        incident_share: calls.success_share(&incident),
         recovered_share: calls.success_share(&recovered),
         longest_failure: calls.longest_failure(),
         median_before: calls.latency(&before, 50),
+        median_during: calls.latency(&incident, 50),
+        p99_during: calls.latency(&incident, 99),
         median_after: calls.latency(&settled, 50),
         p99_after: calls.latency(&settled, 99),
         lost_locks: counts.lost_locks.load(Relaxed).into(),
