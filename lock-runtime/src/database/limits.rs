@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
+use super::failure::POOL_TIMEOUT;
 use super::{DatabaseError, Session};
 use crate::options::LockOptions;
 use crate::quorum::Quorum;
@@ -89,7 +90,7 @@ pub(super) fn pool_timeout_error(limit: Duration) -> DatabaseError {
     let cause = "it is full or the database is unreachable";
     DatabaseError::new(
         None,
-        format!("the pool gave no connection in {limit:.1?}, because {cause}"),
+        format!("{POOL_TIMEOUT} in {limit:.1?}, because {cause}"),
     )
 }
 

@@ -405,8 +405,9 @@ impl LockManager {
 
     /// Revokes a lock from its holder, in this or any other process. Intended for operators.
     ///
-    /// The holder's function is cancelled at its next renewal, within a third of its TTL, and the lock then becomes
-    /// free. If the holder does not react, the lock stays busy until its TTL expires.
+    /// The holder's function is cancelled at its next renewal, within a third of its TTL (two thirds if the nodes are
+    /// timing out), and the lock then becomes free.
+    /// If the holder does not react, the lock stays busy until its TTL expires.
     /// [`free_in`](ForceRelease::free_in) returns the upper bound.
     ///
     /// - Any string under this key is treated as a lock and removed, so call [`inspect`](Self::inspect) first.

@@ -116,7 +116,7 @@ impl RenewalRound {
         for (position, node) in quorum.nodes.iter().enumerate() {
             match node.lag(shard) {
                 Lag::Behind if self.inbox.read(|replies| replies[position].is_none()) => {
-                    working += 1
+                    working += 1;
                 }
                 Lag::Behind | Lag::CaughtUp => free += 1,
                 Lag::Unavailable => {}

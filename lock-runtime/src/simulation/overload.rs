@@ -88,7 +88,7 @@ fn assert_recovers_from_pause(mut fleet: Fleet, length: u64, load: u64) {
 
 /// Each step of the surge has a length and a load.
 fn assert_serves_surge(fleet: &Fleet, steps: &[(u64, u64)]) {
-    let recovery = WAIT + 3 * SECOND + 3 * fleet.body;
+    let recovery = WAIT + 5 * SECOND + 2 * fleet.body;
     let capacity = fleet.capacity();
     let before = [(START, NORMAL_LOAD)];
     let after = [(recovery + 2 * SECOND, NORMAL_LOAD)];

@@ -51,7 +51,7 @@ async fn a_database_that_cannot_be_used_names_the_fix() {
     check(&db, 500, "create_table").await;
     assert_eq!(rows(&postgres), "0");
     drop(postgres);
-    check(&db, 503, "check that the database runs").await;
+    check(&db, 503, "that the database runs").await;
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ pub async fn each_fault_of_the_setup_names_its_fix<D: Driver>() {
         "{revoked}"
     );
     drop(postgres);
-    assert_fails::<D>(&pool, "SELECT 1", 503, "check that the database runs").await;
+    assert_fails::<D>(&pool, "SELECT 1", 503, "that the database runs").await;
 }
 
 /// Checks the errors for a failed statement or commit, a transaction that the body ends itself, and a broken

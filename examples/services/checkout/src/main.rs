@@ -29,8 +29,8 @@ use recovery::Recovery;
 use shop::Shop;
 use stripe::Stripe;
 
-/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that an
-/// overloaded pool keeps committing.
+/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that
+/// payments still commit when the pool is overloaded.
 const POOL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.

@@ -7,7 +7,7 @@ use tokio::task::coop::consume_budget;
 use super::{Denied, Priority, Slot};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Lag, Node, ShardId};
+use crate::node::{Lag, Lookup, Node, ResultLookup, ShardId};
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::verdict::refusal;
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Origin, Quorum};
@@ -26,6 +26,9 @@ impl Quorum {
             None => self.shard(&self.prefix, request.key.as_str()),
         };
         let priority = match request.origin {
+            _ if request.lookup == Some(Lookup::Result(ResultLookup::IgnoreResult)) => {
+                Priority::Result
+            }
             Origin::Running => Priority::Nested,
             Origin::New if request.has_priority => Priority::High,
             Origin::New => Priority::Normal,

@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::Quorum;
-use crate::node::ShardId;
+use crate::node::{Lag, ShardId};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
 
@@ -40,6 +40,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The kinds of request, in the order in which they get the slots of a reduced window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
+    /// Another attempt to store a result. Only the fixed limit applies, because the work could otherwise be repeated.
+    Result,
     Renewal,
     /// An attempt by a running function.
     Nested,
@@ -51,7 +53,8 @@ pub(super) enum Priority {
 }
 
 impl Priority {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
+        Self::Result,
         Self::Renewal,
         Self::Nested,
         Self::High,
@@ -131,11 +134,12 @@ impl Quorum {
         Slot::new(Opaque::share(self), shard, ticket)
     }
 
-    /// Whether timeouts have reduced the window of this key's shard, and no shutdown has lifted the limit.
-    pub(super) fn is_congested(&self, wire_key: &str) -> bool {
-        self.with_queue(self.shard("", wire_key), |queue, load| {
-            queue.window.is_reduced() && !load.is_shutting_down
-        })
+    /// Whether a request for this key would add to a node's load while the window is reduced. A shutdown lifts the limit.
+    pub(super) fn is_congested(&self, node: usize, wire_key: &str) -> bool {
+        let shard = self.shard("", wire_key);
+        self.lifecycle.is_open()
+            && self.nodes[node].lag(shard) != Lag::Unavailable
+            && self.with_queue(shard, |queue, _| queue.window.is_reduced())
     }
 
     /// Ends all waits after the manager has stopped.
@@ -223,12 +227,14 @@ impl Drop for Slot {
     fn drop(&mut self) {
         advance(&self.quorum, self.shard, |queue| {
             queue.window.finish(self.ticket);
+            let load = || Load::of(&self.quorum, self.shard);
             match self.has_majority {
-                Some(true) => queue.window.record_response(self.ticket),
+                Some(true) => queue.window.record_response(self.ticket, load),
                 Some(false) => {
-                    let load = Load::of(&self.quorum, self.shard);
                     let has_waiters = queue.has_waiters();
-                    queue.window.record_failure(self.ticket, &load, has_waiters);
+                    queue
+                        .window
+                        .record_failure(self.ticket, &load(), has_waiters);
                 }
                 None => {}
             }

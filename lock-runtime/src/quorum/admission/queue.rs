@@ -29,6 +29,8 @@ pub(super) struct Queue {
     last_position: Position,
     /// When a request was last admitted.
     admitted_at: Instant,
+    /// When an attempt was last admitted.
+    attempted_at: Instant,
     /// Whether a task checks this queue periodically.
     pub(super) has_checker: bool,
 }
@@ -48,6 +50,7 @@ impl Queue {
             waiting: Default::default(),
             last_position: 0,
             admitted_at: now,
+            attempted_at: now,
             has_checker: false,
         }
     }
@@ -106,6 +109,9 @@ impl Queue {
 
     fn admit(&mut self, priority: Priority, now: Instant) -> Ticket {
         self.admitted_at = now;
+        if priority.is_attempt() {
+            self.attempted_at = now;
+        }
         self.window.start(priority, now)
     }
 
@@ -128,11 +134,11 @@ impl Queue {
             }
             timeouts += OVERLOAD_PATIENCE_TIMEOUTS;
         }
-        let waited = self
+        let until_timeout = self
             .window
             .timed_out_at?
             .saturating_duration_since(waiter.since);
-        (waited >= load.node_timeout.saturating_mul(timeouts)).then_some(Denied::NoMajority)
+        (until_timeout >= load.node_timeout.saturating_mul(timeouts)).then_some(Denied::NoMajority)
     }
 
     fn has_room(&self, priority: Priority, load: &Load) -> bool {
@@ -145,10 +151,12 @@ impl Queue {
         }
         match load.lag {
             _ if self.window.in_use(priority) >= MAX_LIMIT => false,
-            Lag::CaughtUp => self.fits_window(priority, load),
             Lag::Behind => false,
-            // If an overload has caused the outage, hopeless attempts would keep the remaining nodes overloaded.
-            Lag::Unavailable => !self.window.is_reduced() || self.is_stuck(load),
+            _ if priority == Priority::Result || !self.window.is_reduced() => true,
+            Lag::CaughtUp => self.fits_window(priority, load),
+            // If an overload has caused the outage, more attempts would keep the remaining nodes overloaded. A few are
+            // needed, for example to detect that a Redis replica is back.
+            Lag::Unavailable => load.has_passed(1, self.attempted_at),
         }
     }
 
@@ -165,7 +173,7 @@ impl Queue {
     }
 
     /// Whether no request has been admitted for `node_timeout`. Admitting one then ensures progress if all responses are
-    /// late, if only a request can end an outage, or if futures that are no longer polled hold all slots.
+    /// late, or if futures that are no longer polled hold all slots.
     fn is_stuck(&self, load: &Load) -> bool {
         load.has_passed(1, self.admitted_at)
     }

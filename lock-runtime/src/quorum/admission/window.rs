@@ -1,7 +1,7 @@
 //! The congestion window: how many requests a manager makes concurrently on one shard.
 //!
-//! The limit is halved if many requests of one round trip time out, and raised after any other round trip that reached
-//! it. A few timeouts are tolerated, because an uneven network causes them at any load.
+//! The limit is halved if most requests of one round trip time out, and raised by each response that is in time.
+//! A few timeouts are tolerated, because an uneven network causes them at any load.
 
 use std::time::Instant;
 
@@ -14,11 +14,14 @@ use crate::node::Lag;
 pub(super) const MAX_LIMIT: u32 = 256;
 
 /// The limit is halved once this share of the concurrent requests has timed out.
-const TIMEOUT_SHARE: f64 = 0.5;
+const TIMEOUT_SHARE: f64 = 2.0 / 3.0;
 
-/// During an overload, a round trip adds this multiple of the limit's square root. A small limit then grows faster in
-/// proportion, which evens out the shares of the processes. At other times, a round trip doubles the limit.
-const GROWTH: f64 = 0.5;
+/// A response within this share of `node_timeout` has found the servers nearly idle. It adds one to the limit, which
+/// therefore doubles in each round trip.
+const IDLE_SHARE: f64 = 0.2;
+
+/// What a slower response adds to the limit. It is small, because the servers may be close to their capacity.
+const GROWTH: f64 = 0.25;
 
 /// The servers count as overloaded once they have begun to time out this many times while requests were waiting. A pause
 /// does that only once, whereas an overload returns each time that the limit grows.
@@ -52,9 +55,10 @@ pub(super) struct Window {
     pub(super) timed_out_at: Option<Instant>,
     /// When the servers were last slow or unavailable, or a request was waiting.
     needed_at: Instant,
-    /// How often the servers have begun to time out since they were last healthy, and when they last did.
+    /// How often the servers have begun to time out since they were last healthy.
     episodes: u32,
-    episode_at: Instant,
+    /// When the servers were last known to respond in time. It is only updated while the limit is reduced.
+    responded_at: Instant,
 }
 
 impl Window {
@@ -69,7 +73,7 @@ impl Window {
             timed_out_at: None,
             needed_at: now,
             episodes: 0,
-            episode_at: now,
+            responded_at: now,
         }
     }
 
@@ -114,23 +118,24 @@ impl Window {
         if has_waiters || load.lag != Lag::CaughtUp {
             self.needed_at = load.now;
         }
-        if load.has_passed(MEMORY_TIMEOUTS, self.episode_at) {
+        // If even a minimal load times out, the cause is not an overload.
+        if load.has_passed(MEMORY_TIMEOUTS, self.responded_at) {
             self.episodes = 0;
         }
         if load.has_passed(MEMORY_TIMEOUTS, self.needed_at) {
             self.limit = MAX_LIMIT.into();
+            self.episodes = 0;
         }
     }
 
     /// Records that a majority has responded in time.
-    pub(super) fn record_response(&mut self, ticket: Ticket) {
-        if ticket.round_trip < self.round_trip {
-            return;
+    pub(super) fn record_response(&mut self, ticket: Ticket, load: impl FnOnce() -> Load) {
+        if self.is_reduced() && ticket.round_trip >= self.first_after_cut {
+            self.raise(ticket, &load());
         }
-        if f64::from(self.peak + 1) > self.limit {
-            self.raise();
+        if ticket.round_trip == self.round_trip {
+            self.begin_round_trip();
         }
-        self.begin_round_trip();
     }
 
     /// Records that a request got no majority. That only matters if it timed out on servers that are available.
@@ -152,18 +157,27 @@ impl Window {
         let had_recovered = self.round_trip > self.first_after_cut;
         if had_recovered && has_waiters {
             self.episodes = self.episodes.saturating_add(1);
-            self.episode_at = load.now;
+            self.responded_at = load.now;
         }
         self.limit = (used / 2.0).max(1.0);
         self.begin_round_trip();
         self.first_after_cut = self.round_trip;
     }
 
-    fn raise(&mut self) {
-        let step = if self.is_overloaded() {
-            GROWTH * self.limit.sqrt()
+    fn raise(&mut self, ticket: Ticket, load: &Load) {
+        self.responded_at = load.now;
+        // A limit that is far from being reached has not been tested.
+        if 2.0 * f64::from(self.peak) + 1.0 < self.limit {
+            return;
+        }
+        let took = load.now.saturating_duration_since(ticket.started);
+        let step = if took < load.node_timeout.mul_f64(IDLE_SHARE) {
+            1.0
+        } else if self.is_overloaded() {
+            // A small limit grows faster in proportion, which evens out the shares of the processes.
+            GROWTH / self.limit.sqrt()
         } else {
-            self.limit
+            GROWTH
         };
         self.limit = (self.limit + step).min(MAX_LIMIT.into());
         if !self.is_reduced() {

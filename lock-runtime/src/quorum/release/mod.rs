@@ -292,10 +292,11 @@ impl Quorum {
 
 impl Releasing {
     /// Whether admission control may delay this release. A record must be stored before its lock expires, or the work
-    /// could be repeated, and `hold_at_least` may have to extend the lock. A failed round's key is needed for the next
-    /// round.
+    /// could be repeated, and `hold_at_least` may have to extend the lock. A failed attempt's keys are needed for the
+    /// next one.
     fn may_be_held_back(&self) -> bool {
-        self.was_granted && self.success.is_none() && self.keep_until.is_none()
+        let ends_valid_lease = self.released_by.is_some();
+        ends_valid_lease && self.success.is_none() && self.keep_until.is_none()
     }
 
     fn request(&self, is_retry: bool) -> Arc<NodeCommand> {

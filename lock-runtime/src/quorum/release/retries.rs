@@ -253,7 +253,8 @@ impl Task {
                 let (reply, answer) = ReplyTo::future(self.node);
                 self.quorum.nodes[self.node].send(&releasing.request(true), reply);
                 sent.push((Arc::clone(&retry), answer));
-                if sent.len() >= limit && self.quorum.is_congested(&releasing.owner.key) {
+                if sent.len() >= limit && self.quorum.is_congested(self.node, &releasing.owner.key)
+                {
                     break;
                 }
             }

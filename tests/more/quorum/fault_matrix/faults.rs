@@ -174,7 +174,11 @@ faults! {
         slow_beyond: Fault::new(
             "latency of 1.4 × `node_timeout`",
             FaultKind::Network(|_| delayed(NODE_TIMEOUT * 14 / 10)),
-            Outcomes::OUTAGE,
+            Outcomes {
+                // A late renewal still counts.
+                holding: Works,
+                ..Outcomes::OUTAGE
+            },
             NO_ANSWER,
         ),
         cut: Fault::new(

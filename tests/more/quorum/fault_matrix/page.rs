@@ -32,7 +32,7 @@ If a running server **deletes** a lock, the next renewal restores it. Until then
 
 *Connecting* means that the failure began before the process started. *Waiting* means that another caller holds the lock, and then releases it.
 
-The tests use `node_timeout` {node_timeout}, `ttl` {ttl}, `max_ttl` {max_ttl} and `wait` {wait}. Because they run on busy machines, they allow an extra {tolerance} for each time limit.
+The tests use `node_timeout` {node_timeout}, `ttl` {ttl} or {max_ttl}, `max_ttl` {max_ttl} and `wait` {wait}. Because they run on busy machines, they allow an extra {tolerance} for each time limit.
 
 | faults | connecting | acquiring | holding | waiting | releasing | recovery |
 |---|---|---|---|---|---|---|

@@ -80,7 +80,12 @@ async fn an_acquire_first_sends_the_release_of_its_key() {
     let world = World::with_held_back_releases(millis(400), TTL).await;
     let job = world.locks.lock("held:99").every(TTL).run(async |_| {
         assert_eq!(world.releases_of("held:99"), 1);
-        assert!(world.releases_of("held") < 50);
+        let state = world.servers[0].shards[0].state.lock().unwrap();
+        let last = state
+            .requests
+            .iter()
+            .rfind(|request| &*request.owner.key == "held:99");
+        assert!(matches!(last.unwrap().action, Action::Acquire { .. }));
         Ok::<_, ()>(())
     });
     job.await.unwrap().unwrap();
