@@ -91,11 +91,12 @@ impl World {
         leases.collect::<JoinSet<_>>().join_all().await
     }
 
-    /// Pauses the servers, and returns when a request has timed out.
+    /// Pauses the servers, and returns when timeouts have reduced the window.
     async fn time_out(&self, pause: Duration) {
         sleep(millis(10)).await;
         self.pause(pause);
-        self.call("slow").await.expect_err("too late");
+        let calls = ["slow:1", "slow:2", "slow:3"].map(|key| self.call(key));
+        assert!(join_all(calls).await.iter().all(Result::is_err));
     }
 
     fn call(&self, key: &str) -> impl Future<Output = Result<(), LockError>> + use<> {
@@ -122,7 +123,10 @@ impl World {
                 sleep(millis(1)).await;
             }
         });
-        sleep(millis(3000)).await;
+        sleep(millis(2000)).await;
+        // This cuts the limit, so that the next timeouts are seconds away.
+        self.change(3, |state| state.free_at += NODE_TIMEOUT);
+        sleep(millis(1200)).await;
         assert!(self.locks.inner.quorum.is_overloaded(&"load".into()));
         load
     }
@@ -395,7 +399,7 @@ async fn waiting_attempts_leave_nothing_behind() {
         assert!(poll!(pin!(world.call(&format!("dropped:{number}")))).is_pending());
     }
     sleep(millis(100)).await;
-    assert_eq!(world.acquires(), 2);
+    assert_eq!(world.acquires_of("dropped"), 0);
     assert_eq!(quorum.runtime.tasks(), tasks);
     assert_eq!(Arc::strong_count(quorum), references);
 }
