@@ -170,13 +170,20 @@ fn no_moving_lock_repeats_a_result() {
 #[cfg(feature = "remember")]
 #[test]
 fn a_refusal_that_frees_the_lock_is_detected() {
-    // Few worlds detect this mutant, so the search starts at a seed that does.
-    let seeds = scenario::MOVING_LOCKS + 2_085..scenario::MOVING_LOCKS + 2_400;
-    assert_detected(
-        Mutant::RefusalsFreeTheLock,
-        seeds,
-        "although no lock was lost",
-    );
+    for seed in 0..5 {
+        let violations = |mutant| {
+            let scenario = scenario::Scenario::with_refused_result(seed, mutant);
+            world::run_with(scenario, workload::holder_or_rival)
+                .violations
+                .join("; ")
+        };
+        assert_eq!(violations(None), "", "seed {seed}");
+        let found = violations(Some(Mutant::RefusalsFreeTheLock));
+        assert!(
+            found.contains("although no lock was lost"),
+            "seed {seed}: {found}"
+        );
+    }
 }
 
 #[cfg(feature = "remember")]

@@ -2,6 +2,7 @@
 //! runs. All times are in milliseconds since the start of the simulation.
 
 mod overload;
+pub(super) mod refusal;
 
 use std::sync::Arc;
 

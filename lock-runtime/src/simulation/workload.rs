@@ -36,6 +36,27 @@ use crate::runtime::Runtime;
 const START_OF_WORLD: u64 = 1_700_000_000_000;
 
 pub(super) fn workers(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<Task> {
+    let count = worker_count(client, &shared.scenario);
+    start_workers(client, clock, shared, count, |worker| {
+        Box::pin(worker.work())
+    })
+}
+
+/// The workers for [`Scenario::with_refused_result`].
+#[cfg(feature = "remember")]
+pub(super) fn holder_or_rival(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<Task> {
+    start_workers(client, clock, shared, 1, |worker| {
+        Box::pin(worker.hold_or_compete())
+    })
+}
+
+fn start_workers(
+    client: usize,
+    clock: Clock,
+    shared: &Arc<Shared>,
+    count: usize,
+    work: fn(Worker) -> Task,
+) -> Vec<Task> {
     let nodes = nodes(client, clock, shared);
     let manager = manager(client, clock, shared, nodes.clone(), MAX_TTL);
     let start = |worker| -> Task {
@@ -49,11 +70,9 @@ pub(super) fn workers(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<
             rng: Rng::new(shared.scenario.seed, stream),
             shared: Arc::clone(shared),
         };
-        Box::pin(worker.work())
+        work(worker)
     };
-    (0..worker_count(client, &shared.scenario))
-        .map(start)
-        .collect()
+    (0..count).map(start).collect()
 }
 
 /// Returns how many workers a client runs. They share one manager, and therefore its local queue.

@@ -12,7 +12,7 @@ use crate::lease::Lease;
 use crate::manager::LockRequest;
 use crate::simulation::coverage::Situation;
 use crate::simulation::results::{Body, Returned};
-use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT, MOVING_TTL};
+use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT, MOVING_TTL, refusal};
 use crate::{LockError, OnLost};
 
 /// The TTL of stored results, long enough that none expires during a simulation.
@@ -93,6 +93,30 @@ impl Worker {
             point: None,
         };
         drop(self.pay(key, request, plan).await);
+    }
+
+    /// The holder starts one long payment, and the rival keeps trying the same key until it has a result.
+    pub(super) async fn hold_or_compete(self) {
+        let (delay, duration) = match self.client {
+            refusal::HOLDER => (0, refusal::BODY),
+            _ => (50, 0),
+        };
+        let plan = Plan {
+            duration: Duration::from_millis(duration),
+            succeeds: true,
+            stops_on_cancel: true,
+            point: None,
+        };
+        let key = "key-0";
+        let request = self
+            .manager
+            .lock(key)
+            .ttl(Duration::from_millis(refusal::TTL));
+        sleep(Duration::from_millis(delay)).await;
+        while self.pay(key, request.clone(), plan).await.is_err() {
+            sleep(Duration::from_millis(5)).await;
+        }
+        self.shared.network().recorder.finished_workers += 1;
     }
 
     /// Checks liveness: once the faults have ended, every caller must get a stored result or run its body.
