@@ -1,8 +1,11 @@
-//! One spawned function for each pair of arguments that `docs/attribute.md` accepts, and for each driver.
+//! One spawned function for each pair of arguments that `docs/attribute.md` accepts.
 
 use std::collections::BTreeSet;
 
 use crate::{DRIVERS, Driver, NO_DRIVER, table};
+
+/// The drivers that get every pair with `database`. `chains.rs` spawns each kind of database call with all drivers.
+const PAIRED_DRIVERS: [&str; 2] = ["sqlx_09_pool", "diesel_bb8"];
 
 type Settings = BTreeSet<&'static str>;
 
@@ -119,6 +122,9 @@ pub fn source() -> String {
     let has_database = |settings: &Settings| settings.iter().any(|it| name_of(it) == "database");
     let (with, without): (Vec<_>, Vec<_>) = all.into_iter().partition(has_database);
     assert!(!with.is_empty() && !without.is_empty());
-    let modules = DRIVERS.map(|driver| module(driver, &with));
+    let modules = PAIRED_DRIVERS.map(|name| {
+        let driver = DRIVERS.into_iter().find(|driver| driver.0 == name);
+        module(driver.expect("each name is from the list"), &with)
+    });
     modules.concat() + &module(NO_DRIVER, &without)
 }
