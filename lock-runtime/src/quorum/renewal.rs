@@ -145,11 +145,16 @@ impl RenewalRound {
 
     fn votes(&self, replies: &[Reply]) -> Vec<NodeVote> {
         let has_timed_out = decide(replies).is_none();
-        self.renewal.quorum.votes(replies, |_, reply| match reply {
+        let quorum = &self.renewal.quorum;
+        let timeout = |node: usize| {
+            let known = quorum.nodes[node].known_failure(self.renewal.shard());
+            Vote::from(&known.unwrap_or_else(|| self.request.deadline.missed()))
+        };
+        quorum.votes(replies, |node, reply| match reply {
             Some(Ok(Answer::Held(_))) => Some(Vote::Busy),
             Some(Ok(_)) => Some(Vote::Granted),
             Some(Err(error)) => Some(Vote::from(error)),
-            None => has_timed_out.then(|| Vote::from(&self.request.deadline.missed())),
+            None => has_timed_out.then(|| timeout(node)),
         })
     }
 }
