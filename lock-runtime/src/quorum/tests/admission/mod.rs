@@ -12,12 +12,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::poll;
 use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, advance, sleep};
 
 use crate::manager::ManagerInner;
 use crate::node::{Action, Node};
 use crate::quorum::{Fences, Quorum};
 use crate::runtime::Runtime;
+use crate::util::random;
 use crate::{Lease, LockError, LockManager};
 use server::{NODE_TIMEOUT, OTHER_SHARD, Server, State};
 
@@ -30,6 +32,8 @@ const fn millis(millis: u64) -> Duration {
 struct World {
     servers: [Arc<Server>; 3],
     locks: LockManager,
+    /// Makes the backoff of retries reproducible.
+    _seed: Box<dyn Sync>,
 }
 
 impl World {
@@ -50,6 +54,7 @@ impl World {
         let world = Self {
             servers,
             locks: LockManager { inner },
+            _seed: Box::new(random::seeded(1)),
         };
         world.call("first").await.expect("the servers are healthy");
         world
@@ -123,11 +128,20 @@ impl World {
                 sleep(millis(1)).await;
             }
         });
-        sleep(millis(2000)).await;
-        // This cuts the limit, so that the next timeouts are seconds away.
-        self.change(3, |state| state.free_at += NODE_TIMEOUT);
+        sleep(millis(3000)).await;
+        // From now on, the reduced window is the bottleneck, so no test depends on when the next timeout comes.
+        self.change(3, |state| {
+            state.cost = Duration::ZERO;
+            state.distance = millis(150);
+        });
         sleep(millis(1200)).await;
         assert!(self.locks.inner.quorum.is_overloaded(&"load".into()));
+        // More calls than can start within `node_timeout` are now ahead of the next one.
+        for number in 0..400 {
+            let mut call = Box::pin(self.call(&format!("burst:{number}")));
+            assert!(poll!(unconstrained(&mut call)).is_pending());
+            load.spawn(async { drop(call.await) });
+        }
         load
     }
 }
@@ -257,14 +271,7 @@ async fn jobs_leaders_and_nested_calls_go_first_and_are_not_rejected() {
     let outer = locks.lock("outer").ttl(TTL).run(async |_| {
         let _load = world.overload().await;
         let calls = (0..300).map(|number| world.call(&format!("nested:{number}")));
-        let errors: Vec<_> = join_all(calls)
-            .await
-            .into_iter()
-            .filter_map(Result::err)
-            .collect();
-        // A round trip can still time out when the limit grows.
-        assert!(errors.len() < 150, "{} failed", errors.len());
-        assert!(!errors.iter().any(LockError::was_rejected));
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
     });
     outer.await.expect("it is held throughout");
 
@@ -312,10 +319,9 @@ async fn a_caller_behind_one_that_waits_for_admission_is_not_busy() {
     let began = Instant::now();
     let (first, ()) = tokio::join!(biased; job("k".to_owned()), async {
             let second = world.call("k").await;
-    let is_busy = second.as_ref().is_err_and(LockError::is_busy);
-    assert!(!is_busy || world.acquires_of("k") > 0, "{second:?}");
+    assert!(world.acquires_of("k") > 0, "{second:?}");
         });
-    assert!(!first.is_err_and(|error| error.is_busy()));
+    first.unwrap().unwrap();
     assert!(
         began.elapsed() > millis(1500),
         "the grace period was enough"
