@@ -114,7 +114,7 @@ impl Project {
         command
     }
 
-    fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> String {
+    pub(super) fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> String {
         let programs = repository().join("target/conda/newest-rust/bin");
         assert!(
             programs.exists(),

@@ -8,11 +8,15 @@ use lock_tests::processes::Peer;
 use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually_async, stays};
 use std::time::Duration;
 
-/// The project for a section of the README, and the code of that section. The lines of the first program come first.
+/// The `cargo add` lines for a section of the README. Those of the first program come first.
+fn readme_lines(heading: &str) -> String {
+    block("README.md", "lock-runtime", "sh") + &block("README.md", heading, "sh")
+}
+
+/// The project for a section of the README, and the code of that section.
 fn readme(name: &'static str, heading: &str) -> (Project, String) {
-    let lines = block("README.md", "lock-runtime", "sh") + &block("README.md", heading, "sh");
     (
-        Project::new(name, &lines),
+        Project::new(name, &readme_lines(heading)),
         block("README.md", heading, "rust"),
     )
 }
@@ -34,11 +38,9 @@ async fn line_with(peer: &mut Peer, text: &str) -> String {
     panic!("no line contains {text:?}");
 }
 
-#[tokio::test]
-async fn the_first_program_runs_without_a_server_and_with_one() {
-    let (project, source) = readme("first", "lock-runtime");
+async fn assert_first_program_runs(project: &Project) {
     let fleet = Fleet::start(1);
-    project.build(&source);
+    project.build(&block("README.md", "lock-runtime", "rust"));
     for nodes in ["memory()".into(), fleet.lock_nodes()] {
         let (status, mut lines) = Peer::start(project.command(Some(&nodes))).finish().await;
         assert!(status.success(), "{lines:?}");
@@ -58,7 +60,7 @@ fn replaced(source: &str, old: &str, new: &str) -> String {
     source.replacen(old, new, 1)
 }
 
-async fn excludes_a_second_process(source: Source, name: &'static str) {
+async fn excludes_a_second_process(source: Source, name: &'static str) -> Project {
     let project = Project::from(source, name, &block("README.md", "lock-runtime", "sh"));
     let comment = "// No other replica is updating this order right now.";
     project.build(&replaced(
@@ -78,6 +80,7 @@ async fn excludes_a_second_process(source: Source, name: &'static str) {
     first.write_line("");
     assert!(first.finish().await.1.contains(&"Ok(1)".into()));
     assert_tls_feature_is_named(&project);
+    project
 }
 
 /// Only a new project has no TLS feature, because the harness enables one in all tests of the workspace.
@@ -93,8 +96,10 @@ fn assert_tls_feature_is_named(project: &Project) {
 }
 
 #[tokio::test]
-async fn the_first_function_excludes_a_second_process_when_installed_from_git() {
-    excludes_a_second_process(Source::Git, "from_git").await;
+async fn the_first_program_runs_excludes_and_logs_when_installed_from_git() {
+    let project = excludes_a_second_process(Source::Git, "from_git").await;
+    assert_first_program_runs(&project).await;
+    assert_log_crate_gets_errors(&project).await;
 }
 
 #[tokio::test]
@@ -112,9 +117,15 @@ async fn handler(project: &Project, source: &str, fleet: &Fleet) -> (Peer, Strin
 }
 
 #[tokio::test]
-async fn the_handler_answers_and_hides_an_outage_behind_503() {
-    let ((project, source), fleet) = (readme("handler", "A handler"), Fleet::start(1));
-    let (_service, address) = handler(&project, &source, &fleet).await;
+async fn the_handler_survives_an_outage_a_disconnect_and_sigterm() {
+    let (project, source) = readme("handler", "A handler");
+    assert_outage_is_503(&project, &source).await;
+    assert_order_is_finished(&project, &source).await;
+}
+
+async fn assert_outage_is_503(project: &Project, source: &str) {
+    let fleet = Fleet::start(1);
+    let (_service, address) = handler(project, source, &fleet).await;
     assert_eq!(
         ask(&address, "POST /buy/7", "").await.body,
         "product 7 is ordered"
@@ -127,14 +138,13 @@ async fn the_handler_answers_and_hides_an_outage_behind_503() {
     );
 }
 
-#[tokio::test]
-async fn the_handler_finishes_its_order_after_a_disconnect_and_sigterm() {
-    let ((project, source), fleet) = (readme("rollout", "A handler"), Fleet::start(1));
+async fn assert_order_is_finished(project: &Project, source: &str) {
+    let fleet = Fleet::start(1);
     let work = format!(r#"{GATE} println!("written");"#);
-    let source = replaced(&source, "// Lower the stock, and write the order.", &work);
+    let source = replaced(source, "// Lower the stock, and write the order.", &work);
     let announced = r#"println!("drained"); locks.shutdown("#;
     let source = replaced(&source, "locks.shutdown(", announced);
-    let (mut service, address) = handler(&project, &source, &fleet).await;
+    let (mut service, address) = handler(project, &source, &fleet).await;
     let client = send(&address, "POST /buy/7", "").await;
     service.expect("started").await;
     drop(client);
@@ -187,9 +197,19 @@ async fn tls_works_in_a_host_with_ring() {
 }
 
 #[tokio::test]
-async fn the_job_runs_and_prints_a_wrong_password_and_its_own_error() {
+async fn the_job_and_the_periodic_example_run() {
     let (project, source) = readme("job", "A job");
-    project.build(&source);
+    assert_job_prints_errors(&project, &source).await;
+    assert_eq!(
+        block("examples/README.md", "A periodic job", "sh"),
+        readme_lines("A job")
+    );
+    project.build(&read(&repository().join("examples/periodic.rs")));
+    assert_periodic_job_repeats(&project).await;
+}
+
+async fn assert_job_prints_errors(project: &Project, source: &str) {
+    project.build(source);
     let mut job = Peer::start(project.command(Some("memory()")));
     line_with(&mut job, "one replica sends the report").await;
 
@@ -211,10 +231,8 @@ async fn the_job_runs_and_prints_a_wrong_password_and_its_own_error() {
 }
 
 /// No other crate of this project turns on the feature `log` of tracing.
-#[tokio::test]
-async fn a_logger_of_the_crate_log_gets_the_errors() {
-    let lines = block("README.md", "lock-runtime", "sh") + "cargo add log";
-    let project = Project::new("logger", &lines);
+async fn assert_log_crate_gets_errors(project: &Project) {
+    project.cargo(["add", "log"]);
     let source = block("README.md", "A job", "rust").replace(
         "tracing_subscriber::fmt().init();",
         "log::set_logger(&Print).unwrap(); log::set_max_level(log::LevelFilter::Warn);",
@@ -284,9 +302,8 @@ async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     }
 }
 
-#[tokio::test]
-async fn the_periodic_job_repeats_without_a_server_and_with_one() {
-    let (project, fleet) = (example("periodic", "A periodic job"), Fleet::start(1));
+async fn assert_periodic_job_repeats(project: &Project) {
+    let fleet = Fleet::start(1);
     for nodes in [None, Some(fleet.lock_nodes())] {
         let mut job = Peer::start(project.command(nodes.as_deref()));
         for _period in 0..2 {
