@@ -14,9 +14,10 @@ use tokio::sync::Semaphore;
 
 use crate::provider::Provider;
 
-/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that
-/// payments still commit when the pool is overloaded.
-const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a call waits for a connection, including the time to open one. It is below `wait`, so that payments
+/// still commit when the pool is overloaded. It must also cover the queue that `PAYMENTS_PER_CONNECTION` allows, or a
+/// charged payment is left to the recovery job.
+const POOL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
