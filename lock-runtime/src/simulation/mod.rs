@@ -148,6 +148,8 @@ fn rare_schedules_break_no_promise() {
         JOBS + 6_300,
         // One node gets a record twice, and the others lose it.
         JOBS + 35_768,
+        // A client with a reduced window has been idle since its nodes restarted.
+        PERMITS + 348,
         // Two renewals in a row are confirmed in the last millisecond of the lease.
         PERMITS + 48_423,
     ] {

@@ -11,6 +11,7 @@ use super::clock::Clock;
 use super::coverage::Situation;
 use super::network::{ConnectResult, Shared};
 use super::pipeline::Pipeline;
+use super::scenario::ALL_NODES_VOTE;
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
@@ -212,6 +213,8 @@ impl Node for SimulatedNode {
             .connected_to(self.client, self.node, now);
         match incarnation {
             Some(incarnation) if self.check_vote(incarnation).is_ok() => self.pipeline().lag(),
+            // This connection waits for a request, but a real one would have reconnected in the background by now.
+            None if now >= ALL_NODES_VOTE => Lag::CaughtUp,
             _ => Lag::Unavailable,
         }
     }
