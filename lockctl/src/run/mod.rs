@@ -21,7 +21,7 @@ mod terminal;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_runtime::{LockError, LockManager};
+use lock_runtime::{Lease, LockError, LockManager};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
@@ -90,7 +90,15 @@ impl Run {
             options,
             signals,
         } = self;
-        let body = |lease| supervisor::run(lease, options, signals);
+        let body = |lease: Arc<Lease>| async move {
+            let result = supervisor::run(&lease, options, signals).await;
+            // The command can exit before `main` has reacted to the same signal. The run would then be logged as a
+            // failure, and not as a part of the shutdown.
+            if signals.termination_signal().is_some() {
+                lease.shutting_down().await;
+            }
+            result
+        };
         let (result, busy_status) = match options.job(locks) {
             Some(job) => (job.run(body).await, 0),
             None => (options.request(locks).run(body).await, BUSY),

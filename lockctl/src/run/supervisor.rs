@@ -1,7 +1,6 @@
 //! Supervises one run of the command, from its start until its process group is empty.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use lock_runtime::Lease;
@@ -30,13 +29,9 @@ const REAP_TIMEOUT: Duration = Duration::from_secs(5);
 /// pager is running again, the shell reports the job as stopped.
 const SHELL_NOTICE_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(
-    lease: Arc<Lease>,
-    options: &Options,
-    signals: &Signals,
-) -> Result<(), Exit> {
+pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> Result<(), Exit> {
     let mut children = signal(SignalKind::child())?;
-    let mut run = Supervisor::start(&lease, options)?;
+    let mut run = Supervisor::start(lease, options)?;
     signals.forward_to(Some(run.group));
     if let Err(exit) = signals.check() {
         run.stop(Stop::Interrupted(exit.status));
@@ -46,7 +41,7 @@ pub(super) async fn run(
         if let Some(status) = run.try_finish() {
             break status;
         }
-        let delay = run.enforce_deadline(&lease, signals);
+        let delay = run.enforce_deadline(lease, signals);
         tokio::select! {
             _ = children.recv() => {}
             () = lease.lost(), if run.stop.is_none() => {}
@@ -84,7 +79,7 @@ pub(super) async fn run(
         warn("background processes of the command were killed; let the command wait for them");
     }
     match run.stopped_by {
-        Some(Stop::Lost) => Err(run.lost_lock_exit(&lease, options).await),
+        Some(Stop::Lost) => Err(run.lost_lock_exit(lease, options).await),
         Some(Stop::NoGuard) => Err(Exit::new(
             SYSTEM,
             "the command was killed, because its guard process died",

@@ -145,21 +145,24 @@ fn a_zone_from_a_file_may_end_with_whitespace() {
     }
 }
 
+/// The command's exit races with the start of the shutdown, so this has many rounds.
 #[tokio::test]
 async fn a_repeated_command_that_stops_for_a_shutdown_is_no_error() {
     let site = Site::start(1);
-    let mut replica = site.spawn("--every 1h --repeat", "echo held; exec sleep 100");
-    let mut log = String::new();
-    while !log.ends_with("held") {
-        log += &replica.line().await;
+    for _round in 0..30 {
+        let mut replica = site.spawn("--every 1h --repeat", "echo held; exec sleep 100");
+        let mut log = String::new();
+        while !log.ends_with("held") {
+            log += &replica.line().await;
+        }
+        replica.terminate();
+        log += &assert_end(&mut replica, 0).await;
+        assert!(log.contains("stopped for a shutdown"), "{log}");
+        assert!(
+            !log.contains("ERROR") && !log.contains("manager started"),
+            "{log}"
+        );
     }
-    replica.terminate();
-    log += &assert_end(&mut replica, 0).await;
-    assert!(log.contains("stopped for a shutdown"), "{log}");
-    assert!(
-        !log.contains("ERROR") && !log.contains("manager started"),
-        "{log}"
-    );
 }
 
 /// The frequent line holds the shared lock when the nightly one starts.
