@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use redis::Cmd;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::node::NodeError;
 use crate::util::mutex::Locked;
@@ -26,6 +27,9 @@ pub(super) type Confirmed = Result<u64, Arc<str>>;
 pub(super) struct Replicas {
     needed: u64,
     timeout_ms: u64,
+    /// How long the result of a `WAIT` counts as current. An idle process sends none, so it would not notice that a
+    /// replica is back.
+    max_age: Duration,
     /// A single permit, held while a `WAIT` is in flight.
     running: Semaphore,
     last: Mutex<LastWait>,
@@ -37,6 +41,7 @@ struct LastWait {
     number: u64,
     /// The sequence number and result of the most recently completed `WAIT`.
     result: Option<(u64, Confirmed)>,
+    completed_at: Option<Instant>,
 }
 
 impl Replicas {
@@ -47,6 +52,7 @@ impl Replicas {
             timeout_ms: u64::try_from((node_timeout / 3).as_millis())
                 .unwrap_or(u64::MAX)
                 .max(1),
+            max_age: node_timeout.saturating_mul(2),
             running: Semaphore::new(1),
             last: Mutex::default(),
         }
@@ -76,21 +82,28 @@ impl Replicas {
                 let mut command = redis::cmd("WAIT");
                 command.arg(self.needed).arg(self.timeout_ms);
                 let confirmed = send(command).await;
-                self.last().result = Some((number, confirmed.clone()));
+                let mut last = self.last();
+                last.result = Some((number, confirmed.clone()));
+                last.completed_at = Some(Instant::now());
                 confirmed
             }
         };
         self.check(confirmed?)
     }
 
-    /// Fails if too few replicas confirmed the latest `WAIT`.
+    /// Fails if too few replicas confirmed the latest `WAIT`, provided that it is recent.
     pub(super) fn check_latest(&self) -> Result<(), NodeError> {
-        if self.needed > 0
-            && let Some((_, Ok(confirmed))) = self.last().result
-        {
-            return self.check(confirmed);
+        if self.needed == 0 {
+            return Ok(());
         }
-        Ok(())
+        let last = self.last();
+        let is_recent = last
+            .completed_at
+            .is_some_and(|at| at.elapsed() < self.max_age);
+        match last.result {
+            Some((_, Ok(confirmed))) if is_recent => self.check(confirmed),
+            _ => Ok(()),
+        }
     }
 
     fn check(&self, confirmed: u64) -> Result<(), NodeError> {
@@ -164,6 +177,16 @@ mod tests {
         let unused = Replicas::new(0, TIMEOUT);
         let unused = unused.confirm(async |_| panic!("not needed"));
         assert_eq!(unused.await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_missing_replica_is_soon_forgotten() {
+        let replicas = Replicas::new(1, TIMEOUT);
+        let missing = replicas.confirm(async |_| Ok(0)).await.unwrap_err();
+        tokio::time::advance(TIMEOUT).await;
+        assert_eq!(replicas.check_latest(), Err(missing));
+        tokio::time::advance(TIMEOUT).await;
+        assert_eq!(replicas.check_latest(), Ok(()));
     }
 
     #[test]
