@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::poll;
+use futures_util::{FutureExt, poll};
 use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, advance, sleep};
 
 use crate::manager::ManagerInner;
-use crate::node::{Action, Node};
-use crate::quorum::{Fences, Quorum};
+use crate::node::{Action, Lookup, Node, ResultLookup};
+use crate::quorum::{AcquireRequest, Fences, Quorum};
 use crate::runtime::Runtime;
 use crate::util::random;
 use crate::{Lease, LockError, LockManager};
@@ -64,6 +64,12 @@ impl World {
     fn change(&self, servers: usize, change: impl Fn(&mut State)) {
         for server in &self.servers[..servers] {
             change(&mut server.shards[0].state.lock().unwrap());
+        }
+    }
+
+    fn change_other_shard(&self, change: impl Fn(&mut State)) {
+        for server in &self.servers {
+            change(&mut server.shards[1].state.lock().unwrap());
         }
     }
 
@@ -178,6 +184,37 @@ async fn a_longer_route_fails_no_call_and_the_window_opens_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_succeeds_after_timeouts_on_a_long_route() {
+    let world = World::new().await;
+    world.change(3, |state| state.distance = millis(120));
+    world.time_out(millis(200)).await;
+    sleep(millis(500)).await;
+    let began = Instant::now();
+    assert_eq!(world.batch(200).await, 0);
+    assert!(began.elapsed() < millis(3000), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejections_end_soon_after_two_pauses_on_a_long_route() {
+    let world = World::new().await;
+    world.change(3, |state| state.distance = millis(120));
+    let mut later_calls = JoinSet::new();
+    for time in (0..7000).step_by(8) {
+        if time == 1000 || time == 2400 {
+            world.pause(millis(400));
+        }
+        let call = world.call(&format!("call:{time}"));
+        if time < 4500 {
+            tokio::spawn(call);
+        } else {
+            later_calls.spawn(call);
+        }
+        sleep(millis(8)).await;
+    }
+    assert!(later_calls.join_all().await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
 async fn distant_servers_with_varying_latency_reject_no_call() {
     for (near, far) in [(100_u64, 165_u64), (150, 210), (200, 228)] {
         let world = World::new().await;
@@ -285,6 +322,27 @@ async fn jobs_leaders_and_nested_calls_go_first_and_are_not_rejected() {
     let (job, leader) = tokio::join!(job, leader);
     assert!(job.unwrap().unwrap() < NODE_TIMEOUT);
     assert!(leader.unwrap() < NODE_TIMEOUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reduced_window_does_not_delay_another_attempt_to_store_a_result() {
+    let world = World::new().await;
+    world.time_out(millis(300)).await;
+    sleep(millis(100)).await;
+    let quorum = &world.locks.inner.quorum;
+    let admitted_of_50 = |lookup| {
+        let request = AcquireRequest {
+            lookup,
+            has_priority: true,
+            ..AcquireRequest::new(&"k".into(), TTL)
+        };
+        let admit = |_| unconstrained(quorum.admit_attempt(&request)).now_or_never();
+        let slots: Vec<_> = (0..50).filter_map(admit).map(Result::unwrap).collect();
+        slots.len()
+    };
+    assert!(admitted_of_50(None) < 5);
+    let storing = Lookup::Result(ResultLookup::IgnoreResult);
+    assert_eq!(admitted_of_50(Some(storing)), 50);
 }
 
 #[tokio::test(start_paused = true)]

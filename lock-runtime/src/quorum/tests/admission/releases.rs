@@ -56,6 +56,55 @@ async fn a_jobs_success_and_its_retries_are_not_held_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_with_hold_at_least_is_not_held_back() {
+    let world = World::new().await;
+    let leases = join_all((0..50).map(async |number| {
+        let request = world.locks.lock(format!("kept:{number}")).ttl(TTL);
+        request.hold_at_least(TTL / 2).acquire().await.unwrap()
+    }))
+    .await;
+    world.time_out(TTL).await;
+    drop(leases);
+    sleep(millis(20)).await;
+    assert_eq!(world.releases_of("kept"), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_attempt_releases_its_other_keys_at_once() {
+    let world = World::new().await;
+    // This call puts the first shard behind after it has granted the keys below, but before those attempts fail.
+    world.change(3, |state| state.distance = TTL);
+    let _overdue = tokio::spawn(world.call("slow"));
+    sleep(millis(100)).await;
+    world.change(3, |state| state.distance = millis(1));
+    world.change_other_shard(|state| state.distance = TTL);
+    let attempts = (0..50).map(|number| {
+        let keys = [
+            format!("granted:{number}"),
+            format!("{OTHER_SHARD}{number}"),
+        ];
+        world.locks.lock_all(keys).acquire()
+    });
+    let _attempts: JoinSet<_> = attempts.collect();
+    sleep(NODE_TIMEOUT + millis(20)).await;
+    assert_eq!(world.releases_of("granted"), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_for_a_shard_that_is_down_do_not_delay_those_for_another() {
+    let world = World::with_held_back_releases(TTL, TTL).await;
+    world.change(3, |state| state.is_down = true);
+    let lease = world.locks.lock(OTHER_SHARD).acquire().await.unwrap();
+    sleep(millis(1000)).await;
+    world.change_other_shard(|state| state.is_down = true);
+    lease.release().await.unwrap_err();
+    world.change_other_shard(|state| state.is_down = false);
+    let unreleased = world.locks.inner.quorum.unreleased();
+    sleep(millis(1000)).await;
+    assert_eq!(world.locks.inner.quorum.unreleased(), unreleased - 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn retries_without_a_record_are_limited() {
     let world = World::new().await;
     let leases = world.hold(100, TTL).await;
