@@ -5,6 +5,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use lock_runtime::{LockError, LockManager, LockRequest, OnLost, Remember, distributed_lock};
+use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -139,6 +140,36 @@ async fn a_result_that_cannot_be_read_is_an_error_and_no_second_run() {
             error.to_string().contains(cause) && !error.to_string().contains("secret"),
             "{error}"
         );
+    }
+}
+
+#[tokio::test]
+async fn the_advice_for_a_renamed_field_replays_the_results_of_both_versions() {
+    #[derive(Serialize, Deserialize)]
+    struct Original {
+        cents: u64,
+    }
+
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Renamed {
+        amount: u64,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Repaired {
+        #[serde(rename = "cents", alias = "amount")]
+        amount: u64,
+    }
+
+    let shop = Shop::new();
+    run!(shop.lock("old"), Original { cents: 250 }).unwrap();
+    run!(shop.lock("new"), Renamed { amount: 300 }).unwrap();
+    let error = run!(shop.lock("old"), Renamed { amount: 0 }).unwrap_err();
+    let advice = r#"#[serde(rename = "old_name")]"#;
+    assert!(error.to_string().contains(advice), "{error}");
+    for (key, amount) in [("old", 250), ("new", 300)] {
+        let replay = run!(shop.lock(key), Repaired { amount: 0 }).unwrap();
+        assert_eq!(replay.value.amount, amount);
     }
 }
 

@@ -122,6 +122,15 @@ async fn each_tenant_gets_one_invoice_after_a_kill_at_the_third() {
     assert_billed_once(&fleet, &postgres).await;
 }
 
+#[tokio::test]
+async fn a_failed_run_is_retried_after_three_minutes() {
+    let (fleet, postgres) = (Fleet::start(1), five_tenants());
+    postgres.query("ALTER TABLE debits ADD CHECK (tenant <> 3)");
+    let mut replica = replica(&fleet, &postgres, "none");
+    let log = read_until(&mut replica, "attempt=1 attempts=20").await;
+    assert!(log.contains(r#"retry="2025-01-01T02:03:"#), "{log}");
+}
+
 /// 00:30 in Berlin is still the previous day in UTC.
 #[tokio::test]
 async fn moving_the_schedule_in_either_direction_debits_once_a_day() {
