@@ -92,7 +92,11 @@ async fn a_failed_attempt_releases_its_other_keys_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn retries_for_a_shard_that_is_down_do_not_delay_those_for_another() {
-    let world = World::with_held_back_releases(TTL, TTL).await;
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    world.pause(TTL);
+    drop(leases);
+    sleep(millis(300)).await;
     world.change(3, |state| state.is_down = true);
     let lease = world.locks.lock(OTHER_SHARD).acquire().await.unwrap();
     sleep(millis(1000)).await;
