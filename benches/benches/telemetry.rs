@@ -24,15 +24,16 @@ const ROUNDS: usize = 21;
 const TASKS: u32 = 64;
 const CALLS: u32 = 300;
 
-#[cfg(feature = "metrics")]
-const TELEMETRY: &[(&str, usize)] = &[
-    ("none", ROUNDS),
-    ("tracing", ROUNDS),
-    ("metrics", ROUNDS),
-    ("both", ROUNDS),
-];
-#[cfg(not(feature = "metrics"))]
-const TELEMETRY: &[(&str, usize)] = &[("none", ROUNDS), ("tracing", ROUNDS)];
+const TELEMETRY: &[(&str, usize)] = if cfg!(feature = "metrics") {
+    &[
+        ("none", ROUNDS),
+        ("tracing", ROUNDS),
+        ("metrics", ROUNDS),
+        ("both", ROUNDS),
+    ]
+} else {
+    &[("none", ROUNDS), ("tracing", ROUNDS)]
+};
 
 /// Installs the subscriber and the recorder. They stay until the process ends.
 fn install(telemetry: &str) {
