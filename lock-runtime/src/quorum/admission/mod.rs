@@ -40,7 +40,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The kinds of request, in the order in which they get the slots of a reduced window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Another attempt to store a result. Only the fixed limit applies, because the work could otherwise be repeated.
+    /// Another attempt to store a result. A reduced limit does not apply, because the work could otherwise be repeated.
+    /// Like any attempt, it waits for servers that are [behind](Lag::Behind), which are sent no acquire.
     Result,
     Renewal,
     /// An attempt by a running function.
@@ -227,14 +228,16 @@ impl Drop for Slot {
     fn drop(&mut self) {
         advance(&self.quorum, self.shard, |queue| {
             queue.window.finish(self.ticket);
-            let load = || Load::of(&self.quorum, self.shard);
             match self.has_majority {
-                Some(true) => queue.window.record_response(self.ticket, load),
+                Some(true) => {
+                    let now = self.quorum.runtime.now();
+                    let node_timeout = self.quorum.node_timeout;
+                    queue.window.record_response(self.ticket, now, node_timeout);
+                }
                 Some(false) => {
+                    let load = Load::of(&self.quorum, self.shard);
                     let has_waiters = queue.has_waiters();
-                    queue
-                        .window
-                        .record_failure(self.ticket, &load(), has_waiters);
+                    queue.window.record_failure(self.ticket, &load, has_waiters);
                 }
                 None => {}
             }

@@ -3,7 +3,7 @@
 //! The limit is halved if most requests of one round trip time out, and raised by each response that is in time.
 //! A few timeouts are tolerated, because an uneven network causes them at any load.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::Priority;
 use super::load::Load;
@@ -16,9 +16,13 @@ pub(super) const MAX_LIMIT: u32 = 256;
 /// The limit is halved once this share of the concurrent requests has timed out.
 const TIMEOUT_SHARE: f64 = 2.0 / 3.0;
 
-/// A response within this share of `node_timeout` has found the servers nearly idle. It adds one to the limit, which
-/// therefore doubles in each round trip.
+/// A response that takes at most this share of `node_timeout` longer than the fastest one has found the servers nearly
+/// idle. It adds one to the limit, which therefore doubles in each round trip.
 const IDLE_SHARE: f64 = 0.2;
+
+/// The fastest response time rises by 1 ms in this many milliseconds, so that it follows a route that has become longer.
+/// The queue of an overloaded server grows much faster.
+const AGING_DIVISOR: u32 = 100;
 
 /// What a slower response adds to the limit. It is small, because the servers may be close to their capacity.
 const GROWTH: f64 = 0.25;
@@ -59,6 +63,10 @@ pub(super) struct Window {
     episodes: u32,
     /// When the servers were last known to respond in time. It is only updated while the limit is reduced.
     responded_at: Instant,
+    /// The fastest recent response time, which estimates the network's share of a response time.
+    fastest: Duration,
+    /// When `fastest` was last updated.
+    measured_at: Instant,
 }
 
 impl Window {
@@ -74,6 +82,8 @@ impl Window {
             needed_at: now,
             episodes: 0,
             responded_at: now,
+            fastest: Duration::MAX,
+            measured_at: now,
         }
     }
 
@@ -129,9 +139,11 @@ impl Window {
     }
 
     /// Records that a majority has responded in time.
-    pub(super) fn record_response(&mut self, ticket: Ticket, load: impl FnOnce() -> Load) {
+    pub(super) fn record_response(&mut self, ticket: Ticket, now: Instant, node_timeout: Duration) {
+        let delay = self.measure_delay(ticket, now);
         if self.is_reduced() && ticket.round_trip >= self.first_after_cut {
-            self.raise(ticket, &load());
+            self.responded_at = now;
+            self.raise(delay < node_timeout.mul_f64(IDLE_SHARE));
         }
         if ticket.round_trip == self.round_trip {
             self.begin_round_trip();
@@ -164,14 +176,25 @@ impl Window {
         self.first_after_cut = self.round_trip;
     }
 
-    fn raise(&mut self, ticket: Ticket, load: &Load) {
-        self.responded_at = load.now;
+    /// Updates the fastest response time, and returns how much longer this response took.
+    fn measure_delay(&mut self, ticket: Ticket, now: Instant) -> Duration {
+        // Otherwise the standing queue of a long overload would count as part of the route.
+        if !self.is_reduced() {
+            let aging = now.saturating_duration_since(self.measured_at) / AGING_DIVISOR;
+            self.fastest = self.fastest.saturating_add(aging);
+        }
+        let took = now.saturating_duration_since(ticket.started);
+        self.fastest = self.fastest.min(took);
+        self.measured_at = now;
+        took.saturating_sub(self.fastest)
+    }
+
+    fn raise(&mut self, servers_are_idle: bool) {
         // A limit that is far from being reached has not been tested.
         if 2.0 * f64::from(self.peak) + 1.0 < self.limit {
             return;
         }
-        let took = load.now.saturating_duration_since(ticket.started);
-        let step = if took < load.node_timeout.mul_f64(IDLE_SHARE) {
+        let step = if servers_are_idle {
             1.0
         } else if self.is_overloaded() {
             // A small limit grows faster in proportion, which evens out the shares of the processes.

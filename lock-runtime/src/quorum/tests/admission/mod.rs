@@ -1,6 +1,7 @@
 //! Tests which attempts of one manager wait and which are rejected. The clock is paused, so all durations are exact.
 //! The simulation tests whole fleets.
 
+mod long_route;
 mod releases;
 mod renewals;
 mod server;
@@ -13,7 +14,7 @@ use futures_util::future::join_all;
 use futures_util::{FutureExt, poll};
 use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
-use tokio::time::{Instant, advance, sleep};
+use tokio::time::{Instant, advance, sleep, sleep_until};
 
 use crate::manager::ManagerInner;
 use crate::node::{Action, Lookup, Node, ResultLookup};
@@ -181,37 +182,6 @@ async fn a_longer_route_fails_no_call_and_the_window_opens_again() {
         assert_eq!(world.batch(256).await, 0);
         assert!(began.elapsed() < distance * 2, "at {distance:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_batch_succeeds_after_timeouts_on_a_long_route() {
-    let world = World::new().await;
-    world.change(3, |state| state.distance = millis(120));
-    world.time_out(millis(200)).await;
-    sleep(millis(500)).await;
-    let began = Instant::now();
-    assert_eq!(world.batch(200).await, 0);
-    assert!(began.elapsed() < millis(3000), "{:?}", began.elapsed());
-}
-
-#[tokio::test(start_paused = true)]
-async fn rejections_end_soon_after_two_pauses_on_a_long_route() {
-    let world = World::new().await;
-    world.change(3, |state| state.distance = millis(120));
-    let mut later_calls = JoinSet::new();
-    for time in (0..7000).step_by(8) {
-        if time == 1000 || time == 2400 {
-            world.pause(millis(400));
-        }
-        let call = world.call(&format!("call:{time}"));
-        if time < 4500 {
-            tokio::spawn(call);
-        } else {
-            later_calls.spawn(call);
-        }
-        sleep(millis(8)).await;
-    }
-    assert!(later_calls.join_all().await.iter().all(Result::is_ok));
 }
 
 #[tokio::test(start_paused = true)]

@@ -88,3 +88,38 @@ async fn many_held_locks_reject_no_call_after_a_pause() {
         assert_eq!(world.locks.stats().lost, 0);
     }
 }
+
+/// Like `scripts/soak --held N --ttl 10 --pause 3`, but independent of the machine's speed. The renewals need 60% of
+/// the servers' capacity, and are all due during the pause.
+#[tokio::test(start_paused = true)]
+async fn busy_servers_catch_up_on_many_renewals_after_a_pause() {
+    let ttl = millis(10_000);
+    let pause = millis(3000);
+    let world = World::new().await;
+    let _leases = world.hold(2000, ttl).await;
+    world.change(3, |state| state.cost = millis(1));
+    sleep(millis(3200)).await;
+    world.pause(pause);
+    // A real connection rejects new requests once it has been silent for this long.
+    let silence = NODE_TIMEOUT * 2;
+    sleep(silence).await;
+    world.change(3, |state| state.is_down = true);
+    sleep(pause.saturating_sub(silence)).await;
+    world.change(3, |state| state.is_down = false);
+    sleep(ttl).await;
+    assert_eq!(world.locks.stats().lost, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_delays_renewals_and_costs_no_lock() {
+    let world = World::new().await;
+    let due = Instant::now() + TTL / 3;
+    let _leases = world.hold(400, TTL).await;
+    sleep_until(due - millis(5000)).await;
+    let _load = world.overload().await;
+    sleep_until(due + millis(100)).await;
+    assert!(world.renewals() < 200, "{}", world.renewals());
+    sleep_until(due + TTL / 3).await;
+    assert!(world.renewals() >= 400, "{}", world.renewals());
+    assert_eq!(world.locks.stats().lost, 0);
+}
