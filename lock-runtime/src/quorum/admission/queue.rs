@@ -146,7 +146,7 @@ impl Queue {
             return match load.lag {
                 _ if load.is_shutting_down => true,
                 Lag::Behind => self.is_stuck(load),
-                // After a mere pause, a delay would only use up time that the lock may need for the next one.
+                // After a single pause, a delay would only use up time that the lock may need in an outage.
                 _ if priority == Priority::Renewal && !self.window.is_overloaded() => true,
                 Lag::CaughtUp | Lag::Unavailable => self.fits_window(priority, load),
             };

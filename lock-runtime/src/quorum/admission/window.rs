@@ -20,8 +20,8 @@ const TIMEOUT_SHARE: f64 = 2.0 / 3.0;
 /// idle. It adds one to the limit, which therefore doubles in each round trip.
 const IDLE_SHARE: f64 = 0.2;
 
-/// The fastest response time rises by 1 ms in this many milliseconds, so that it follows a route that has become longer.
-/// The queue of an overloaded server grows much faster.
+/// While the limit is not reduced, the fastest response time rises by 1 ms in this many milliseconds, so that it follows
+/// a route that has become longer. The queue of an overloaded server grows much faster.
 const AGING_DIVISOR: u32 = 100;
 
 /// What a slower response adds to the limit. It is small, because the servers may be close to their capacity.

@@ -39,6 +39,26 @@ async fn a_batch_succeeds_after_timeouts_on_a_route_that_has_just_become_longer(
 }
 
 #[tokio::test(start_paused = true)]
+async fn rejections_end_soon_after_two_pauses_on_a_route_that_has_just_become_longer() {
+    let world = World::new().await;
+    world.change(3, |state| state.distance = ROUND_TRIP);
+    let mut later_calls = JoinSet::new();
+    for time in (0..7000).step_by(8) {
+        if time == 1000 || time == 2400 {
+            world.pause(millis(400));
+        }
+        let call = world.call(&format!("call:{time}"));
+        if time < 4500 {
+            tokio::spawn(call);
+        } else {
+            later_calls.spawn(call);
+        }
+        sleep(millis(8)).await;
+    }
+    assert!(later_calls.join_all().await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_pauses_fail_no_call_that_can_wait() {
     for second_pause in [800, 1000, 1400, 2000] {
         let world = World::on_long_route().await;
