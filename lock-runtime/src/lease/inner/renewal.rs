@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 
 use super::LeaseInner;
@@ -44,8 +45,15 @@ impl LeaseInner {
             renewal.is_optional = self.options.redis_is_optional;
             renewal.run(send_by, until)
         });
-        let renewals = stream::iter(renewals).buffer_unordered(self.max_concurrent_renewals());
-        let rounds: Vec<_> = renewals.collect().await;
+        let limit = self.max_concurrent_renewals();
+        // `buffer_unordered` yields after it has started its requests. If every lease did that, the connections would
+        // write each pair of renewals with a separate system call.
+        let rounds = if renewals.len() <= limit {
+            join_all(renewals).await
+        } else {
+            let renewals = stream::iter(renewals).buffer_unordered(limit);
+            renewals.collect().await
+        };
         if self.expiry.end() == Some(End::Released) {
             return true;
         }

@@ -1,5 +1,7 @@
 //! Tests renewals on servers that respond after `node_timeout`.
 
+use tokio::task::yield_now;
+
 use super::*;
 
 impl World {
@@ -108,6 +110,18 @@ async fn busy_servers_catch_up_on_many_renewals_after_a_pause() {
     world.change(3, |state| state.is_down = false);
     sleep(ttl).await;
     assert_eq!(world.locks.stats().lost, 0);
+}
+
+/// A connection writes what is queued whenever the renewer yields, so small batches would cost many system calls.
+#[tokio::test(start_paused = true)]
+async fn renewals_that_are_due_together_are_queued_without_yielding() {
+    let world = World::new().await;
+    let _leases = world.hold(200, TTL).await;
+    advance(TTL / 2).await;
+    while world.renewals() == 0 {
+        yield_now().await;
+    }
+    assert_eq!(world.renewals(), 200);
 }
 
 #[tokio::test(start_paused = true)]
