@@ -46,8 +46,8 @@ impl LeaseInner {
             renewal.run(send_by, until)
         });
         let limit = self.max_concurrent_renewals();
-        // `buffer_unordered` yields after it has started its requests. If every lease did that, the connections would
-        // write each pair of renewals with a separate system call.
+        // `buffer_unordered` wakes itself after starting its requests, so the renewer would yield after every second
+        // lease, and the connections would write only two renewals per system call. For a few keys, `join_all` does not.
         let rounds = if renewals.len() <= limit {
             join_all(renewals).await
         } else {

@@ -113,13 +113,15 @@ async fn busy_servers_catch_up_on_many_renewals_after_a_pause() {
 }
 
 /// A connection writes what is queued whenever the renewer yields, so small batches would cost many system calls.
+/// The 200 leases fit into one of the renewer's batches.
 #[tokio::test(start_paused = true)]
 async fn renewals_that_are_due_together_are_queued_without_yielding() {
     let world = World::new().await;
     let _leases = world.hold(200, TTL).await;
     advance(TTL / 2).await;
-    while world.renewals() == 0 {
+    for _ in 0..100 {
         yield_now().await;
+        assert!(matches!(world.renewals(), 0 | 200), "{}", world.renewals());
     }
     assert_eq!(world.renewals(), 200);
 }
