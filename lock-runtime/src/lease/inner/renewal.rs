@@ -46,8 +46,8 @@ impl LeaseInner {
             renewal.run(send_by, until)
         });
         let limit = self.max_concurrent_renewals();
-        // `buffer_unordered` wakes itself after starting its requests, so the renewer would yield after every second
-        // lease, and the connections would write only two renewals per system call. For a few keys, `join_all` does not.
+        // Prefer `join_all`, which polls a few futures directly. `buffer_unordered` wakes itself, which makes the renewer
+        // yield after every second lease, so the connections would write only two renewals per system call.
         let rounds = if renewals.len() <= limit {
             join_all(renewals).await
         } else {

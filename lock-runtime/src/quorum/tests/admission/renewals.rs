@@ -1,4 +1,4 @@
-//! Tests renewals on servers that respond after `node_timeout`.
+//! Tests when renewals are sent, and how they fare on servers that respond after `node_timeout`.
 
 use tokio::task::yield_now;
 
