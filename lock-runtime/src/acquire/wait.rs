@@ -5,13 +5,13 @@ use std::future::pending;
 use std::pin::pin;
 
 use futures_util::future::{Either, join, select};
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use super::WaitingCaller;
 use super::release_watch::ReleaseWatch;
 use crate::error::LockError;
 use crate::quorum::NotAcquired;
+use crate::util::yielding::yield_now;
 
 /// The outcome of an attempt, other than an error that ends the call immediately.
 pub(super) enum Attempted<T> {

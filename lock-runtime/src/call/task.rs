@@ -11,6 +11,7 @@ use std::thread;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, join_all, select};
+use tokio::task::coop::unconstrained;
 use tracing::instrument::WithSubscriber;
 use tracing::{Dispatch, Instrument, Span, dispatcher};
 
@@ -70,7 +71,8 @@ impl Guard {
             Some(manager) => Either::Left(manager.scope(task)),
             None => Either::Right(task),
         });
-        match task
+        // The caller's task may never yield to tokio, so its budget must not apply. See `util::yielding`.
+        match unconstrained(task)
             .await
             .ok()
             .and_then(|mut task_output| task_output.outcome.take())

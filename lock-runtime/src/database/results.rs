@@ -228,7 +228,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         let ttl = self.options.result_ttl();
         let no_owner = || LockError::no_quorum(&key, "cannot create a random owner", Vec::new());
         let marks = lease.earlier_marks().ok_or_else(no_owner)?;
-        let in_redis = marks.read_age().await?;
+        let in_redis = marks.read_age(&|| lease.check_valid()).await?;
         if in_redis.is_some() {
             self.in_redis.get_or_init(|| marks);
         }

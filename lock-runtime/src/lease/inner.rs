@@ -349,8 +349,10 @@ impl LeaseInner {
             self.report_doubt("the function has passed its point of no return, and has no result");
         }
         if let Some(result) = state.result
-            && let Some((turn, grant)) = state.grants.pop()
+            && let Some((turn, mut grant)) = state.grants.pop()
         {
+            // The result's retries are timed by the lock's expiry, which each renewal has moved.
+            grant.sent = state.confirmed_at.unwrap_or(grant.sent);
             result.store(self, turn, grant, is_held);
             return PerKey::new();
         }

@@ -99,8 +99,7 @@ impl Lease {
             return Err(inner.invalid(IN_TRANSACTION));
         }
         inner.warn_of_mark_in_redis();
-        let check_lease = || inner.left().map(drop).map_err(|end| inner.lost_error(end));
-        check_lease()?;
+        inner.check_valid()?;
         let is_first = !inner
             .no_return
             .has_requested_mark
@@ -108,7 +107,9 @@ impl Lease {
         let marked = match (inner.no_return.table.get(), inner.marks()) {
             (Some(table), _) if is_first => Arc::clone(table).mark(inner).shared().await,
             (None, Some(marks)) if is_first => {
-                marks.store(inner.options.result_ttl(), check_lease).await
+                marks
+                    .store(inner.options.result_ttl(), &|| inner.check_valid())
+                    .await
             }
             _ => {
                 let reason = "has no mark, because an earlier `point_of_no_return` was cancelled; call the function again";
@@ -127,6 +128,10 @@ impl Lease {
 }
 
 impl LeaseInner {
+    pub(crate) fn check_valid(&self) -> Result<(), LockError> {
+        self.left().map(drop).map_err(|end| self.lost_error(end))
+    }
+
     #[cfg(feature = "remember")]
     pub(crate) fn keep_marks_in(&self, table: Arc<dyn MarkTable>) {
         self.no_return.table.get_or_init(|| AssertUnwindSafe(table));

@@ -37,7 +37,7 @@ impl FreshResult {
         let lookup = options.lookup();
         let quorum = Arc::clone(&grant.quorum);
         let marks = grant.marks().filter(|_| lease.has_requested_mark());
-        let storing = grant.store(Arc::clone(&self.content), options.result_ttl(), is_held);
+        let mut storing = grant.store(Arc::clone(&self.content), options.result_ttl(), is_held);
         Arc::clone(&quorum).runtime.spawn(async move {
             let (outcome, result) = match storing.chosen().await {
                 Ok(chosen) if chosen.content != self.content => (ResultOutcome::Superseded, chosen),

@@ -63,8 +63,9 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// The node's name, as shown to operators. It never contains a password.
     fn name(&self) -> &Arc<str>;
 
-    /// Sends a request without waiting. `reply` receives exactly one response or error by the request's deadline. For
-    /// a renewal, that can take until its [last deadline](NodeCommand::last_deadline) or until the connection closes.
+    /// Sends a request without waiting. `reply` receives exactly one response or error by the request's deadline. A
+    /// request that [counts late](NodeCommand::counts_late) instead [reports the timeout](ReplyTo::report_timeout), and
+    /// can take until its [last deadline](NodeCommand::last_deadline) or until the connection closes.
     ///
     /// Requests for one key on one connection execute in the order they were sent, so a release finds the lock that an
     /// earlier request took.

@@ -4,12 +4,19 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
 
-use super::{Answer, NodeError};
+use super::{Answer, NodeCommand, NodeError};
 use crate::util::mutex::Locked;
 
 /// A callback for node responses. It must not block, because it can run on the thread that reads the connections.
 pub(crate) trait Receive: Send + Sync {
     fn receive(self: Arc<Self>, node: usize, answer: Result<Answer, NodeError>);
+
+    /// Reports a timeout, after which [`receive_late`](Self::receive_late) gets the response or an error.
+    fn receive_timeout(self: Arc<Self>, _node: usize, _timeout: NodeError) {}
+
+    fn receive_late(self: Arc<Self>, node: usize, answer: Result<Answer, NodeError>) {
+        self.receive(node, answer);
+    }
 }
 
 /// A one-shot handle for delivering one node's response. Dropping it unused delivers an error, so the receiver is
@@ -17,6 +24,7 @@ pub(crate) trait Receive: Send + Sync {
 pub(crate) struct ReplyTo {
     receiver: Option<Arc<dyn Receive>>,
     node: usize,
+    has_timed_out: bool,
 }
 
 impl ReplyTo {
@@ -24,6 +32,7 @@ impl ReplyTo {
         Self {
             receiver: Some(receiver),
             node,
+            has_timed_out: false,
         }
     }
 
@@ -39,17 +48,34 @@ impl ReplyTo {
         self.node
     }
 
+    /// Reports that a request that [counts late](NodeCommand::counts_late) has missed its deadline. A renewal needs no
+    /// report, because it has a timer of its own.
+    pub(crate) fn report_timeout(&mut self, request: &NodeCommand) {
+        if let Some(receiver) = &self.receiver
+            && !request.is_renewal()
+        {
+            self.has_timed_out = true;
+            Arc::clone(receiver).receive_timeout(self.node, request.deadline.missed());
+        }
+    }
+
     pub(crate) fn send(mut self, answer: Result<Answer, NodeError>) {
-        if let Some(receiver) = self.receiver.take() {
-            receiver.receive(self.node, answer);
+        self.deliver(answer);
+    }
+
+    fn deliver(&mut self, answer: Result<Answer, NodeError>) {
+        match self.receiver.take() {
+            Some(receiver) if self.has_timed_out => receiver.receive_late(self.node, answer),
+            Some(receiver) => receiver.receive(self.node, answer),
+            None => {}
         }
     }
 }
 
 impl Drop for ReplyTo {
     fn drop(&mut self) {
-        if let Some(receiver) = self.receiver.take() {
-            receiver.receive(self.node, Err(NodeError::unreachable("connection closed")));
+        if self.receiver.is_some() {
+            self.deliver(Err(NodeError::unreachable("connection closed")));
         }
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct NodeCommand {
     pub(crate) owner: Arc<Ownership>,
     pub(crate) action: Action,
     pub(crate) deadline: Deadline,
+    /// If a response still counts after `deadline`, how long after the request it may arrive.
+    late_timeout: Option<Duration>,
     /// Caches the encoded Redis command, with a number that identifies its form. The first node to send the request
     /// fills the cache, and most servers accept the same form.
     pub(super) packed: OnceLock<(u8, Packed)>,
@@ -169,10 +171,25 @@ pub(crate) struct Fence {
 
 impl NodeCommand {
     pub(crate) fn new(owner: &Arc<Ownership>, action: Action, deadline: Deadline) -> Arc<Self> {
+        // A late renewal can still extend its lease, until the TTL that it has set runs out.
+        let late_timeout = match action {
+            Action::Renew { ttl, .. } => Some(ttl),
+            _ => None,
+        };
+        Self::with_late_timeout(owner, action, deadline, late_timeout)
+    }
+
+    pub(crate) fn with_late_timeout(
+        owner: &Arc<Ownership>,
+        action: Action,
+        deadline: Deadline,
+        late_timeout: Option<Duration>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             owner: Arc::clone(owner),
             action,
             deadline,
+            late_timeout,
             packed: OnceLock::new(),
         })
     }
@@ -181,13 +198,15 @@ impl NodeCommand {
         matches!(self.action, Action::Renew { .. })
     }
 
-    /// The time after which a response is useless. A renewal that misses `deadline` can still extend its lease, until
-    /// the TTL that it has set runs out.
+    /// Whether the response is still delivered after `deadline`.
+    pub(crate) fn counts_late(&self) -> bool {
+        self.late_timeout.is_some()
+    }
+
+    /// The time after which a response is useless.
     pub(crate) fn last_deadline(&self) -> Deadline {
         let mut deadline = self.deadline;
-        if let Action::Renew { ttl, .. } = self.action {
-            deadline.timeout = deadline.timeout.max(ttl);
-        }
+        deadline.timeout = deadline.timeout.max(self.late_timeout.unwrap_or_default());
         deadline
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::release::Success;
-use super::release::{Release, Releasing};
+use super::release::{LateWait, Release, Releasing};
 use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
@@ -16,7 +16,7 @@ use super::stored::Found;
 use super::{AcquireRequest, Quorum};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Fence, Kept, Ownership, Token};
+use crate::node::{Fence, Kept, KeptResult, Ownership, Token};
 use crate::telemetry::CallMetrics;
 
 #[derive(Debug)]
@@ -135,7 +135,28 @@ impl Grant {
 
     /// Sets the last-run record or result that the release will store on all nodes.
     pub(super) fn store_on_release(&mut self, kept: Kept) {
-        self.success = Some(Box::new(Success::new(kept, self.quorum.runtime.now())));
+        self.success = Some(Box::new(Success::new(
+            kept,
+            self.quorum.runtime.now(),
+            None,
+        )));
+    }
+
+    /// Releases the lock, and stores the holder's own result.
+    pub(super) fn release_with_own_result(
+        mut self,
+        result: KeptResult,
+        resend_by: Instant,
+    ) -> (Release, LateWait) {
+        let success = Success::new(
+            Kept::Result(result),
+            self.quorum.runtime.now(),
+            Some(resend_by),
+        );
+        self.success = Some(Box::new(success));
+        let release = self.release();
+        let wait = LateWait::of(&release);
+        (release, wait)
     }
 
     /// Releases the lock. Later requests for the same key arrive after the release, unless it has to be resent.

@@ -64,7 +64,7 @@ pub(super) trait Collector: Send + Sync + Sized + 'static {
     /// Whether the outcome is known without the outstanding responses.
     fn is_enough(&self, replies: &[Reply]) -> bool;
 
-    /// Called with each node's response or error, before it is stored.
+    /// Called with each node's response, error or timeout, before it is stored. A late response is not passed on.
     fn received(&self, _node: usize, _answer: &Result<Answer, NodeError>) {}
 
     /// Called once every contacted node has responded, failed or timed out.
@@ -88,10 +88,20 @@ struct State {
     replies: SmallVec<[Reply; 5]>,
     /// A bit set of the nodes with an outstanding request.
     pending: u64,
-    /// The waiting caller's waker, and whether that caller needs all responses.
-    waiting: Option<(Waker, bool)>,
+    /// A bit set of the nodes whose reply is a timeout that their [late response](super::late) can still replace.
+    overdue: u64,
+    waiting: Option<(Waker, Awaited)>,
     /// Whether callers no longer wait for the outstanding responses.
     has_timed_out: bool,
+}
+
+/// What the caller of an [`Inbox`] is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Decision,
+    All,
+    /// A decision that includes late responses.
+    LateDecision,
 }
 
 impl<C: Collector> Inbox<C> {
@@ -99,6 +109,7 @@ impl<C: Collector> Inbox<C> {
         let state = State {
             replies: (0..nodes).map(|_| None).collect(),
             pending: 0,
+            overdue: 0,
             waiting: None,
             has_timed_out: false,
         };
@@ -150,18 +161,17 @@ impl<C: Collector> Inbox<C> {
 
     /// Waits until the collector has enough responses, or none is outstanding.
     pub(super) async fn wait_for_decision(&self) {
-        self.wait(false).await;
+        self.wait(Awaited::Decision).await;
     }
 
     /// Whether the collector has enough responses, or none is outstanding.
     pub(super) fn is_decided(&self) -> bool {
-        let state = self.state();
-        state.pending == 0 || self.collector.is_enough(&state.replies)
+        self.has(&self.state(), Awaited::Decision)
     }
 
     /// Waits until no response is outstanding.
     pub(super) async fn wait_for_all(&self) {
-        self.wait(true).await;
+        self.wait(Awaited::All).await;
     }
 
     /// Ends the current wait and all later ones. Responses are still collected.
@@ -175,17 +185,68 @@ impl<C: Collector> Inbox<C> {
         }
     }
 
-    async fn wait(&self, needs_all: bool) {
+    /// Waits until the collector has enough responses, or none is outstanding or overdue.
+    pub(super) async fn wait_for_late_decision(&self) {
+        self.wait(Awaited::LateDecision).await;
+    }
+
+    /// Whether only late responses can still decide the outcome.
+    pub(super) fn depends_on_late_responses(&self) -> bool {
+        let state = self.state();
+        state.pending == 0 && !self.has(&state, Awaited::LateDecision)
+    }
+
+    /// Returns a node's reply, and whether a late response can still replace it.
+    pub(super) fn reply(&self, node: usize) -> (Reply, bool) {
+        let state = self.state();
+        (
+            state.replies[node].clone(),
+            state.overdue & (1 << node) != 0,
+        )
+    }
+
+    async fn wait(&self, awaited: Awaited) {
         poll_fn(|context| {
             let mut state = self.state();
-            let is_over = state.pending == 0 || state.has_timed_out;
-            if is_over || !needs_all && self.collector.is_enough(&state.replies) {
+            if state.has_timed_out || self.has(&state, awaited) {
                 return Poll::Ready(());
             }
-            state.waiting = Some((context.waker().clone(), needs_all));
+            state.waiting = Some((context.waker().clone(), awaited));
             Poll::Pending
         })
         .await;
+    }
+
+    fn has(&self, state: &State, awaited: Awaited) -> bool {
+        let is_enough = || self.collector.is_enough(&state.replies);
+        match awaited {
+            Awaited::Decision => state.pending == 0 || is_enough(),
+            Awaited::All => state.pending == 0,
+            Awaited::LateDecision => state.pending | state.overdue == 0 || is_enough(),
+        }
+    }
+
+    /// Stores a node's first reply to a request.
+    fn store(self: &Arc<Self>, node: usize, answer: Result<Answer, NodeError>, is_overdue: bool) {
+        self.collector.received(node, &answer);
+        let mut state = self.state();
+        state.pending &= !(1 << node);
+        state.overdue |= u64::from(is_overdue) << node;
+        state.replies[node] = Some(answer);
+        let is_complete = state.pending == 0;
+        self.wake_if_done(state);
+        if is_complete {
+            C::all_answered(self);
+        }
+    }
+
+    fn wake_if_done(&self, mut state: MutexGuard<'_, State>) {
+        let is_done = matches!(state.waiting, Some((_, awaited)) if self.has(&state, awaited));
+        let waiting = state.waiting.take_if(|_| is_done);
+        drop(state);
+        if let Some((waker, _)) = waiting {
+            waker.wake();
+        }
     }
 
     /// Calls `read` with the replies so far, while holding the inbox's mutex.
@@ -200,22 +261,17 @@ impl<C: Collector> Inbox<C> {
 
 impl<C: Collector> Receive for Inbox<C> {
     fn receive(self: Arc<Self>, node: usize, answer: Result<Answer, NodeError>) {
-        self.collector.received(node, &answer);
+        self.store(node, answer, false);
+    }
+
+    fn receive_timeout(self: Arc<Self>, node: usize, timeout: NodeError) {
+        self.store(node, Err(timeout), true);
+    }
+
+    fn receive_late(self: Arc<Self>, node: usize, answer: Result<Answer, NodeError>) {
         let mut state = self.state();
-        state.pending &= !(1 << node);
+        state.overdue &= !(1 << node);
         state.replies[node] = Some(answer);
-        let is_complete = state.pending == 0;
-        let is_enough = is_complete || {
-            let waits_for_enough = matches!(state.waiting, Some((_, false)));
-            waits_for_enough && self.collector.is_enough(&state.replies)
-        };
-        let waiting = state.waiting.take_if(|_| is_enough);
-        drop(state);
-        if let Some((waker, _)) = waiting {
-            waker.wake();
-        }
-        if is_complete {
-            C::all_answered(&self);
-        }
+        self.wake_if_done(state);
     }
 }

@@ -20,7 +20,7 @@ use super::scenario::{FAULTS_END, Scenario};
 use super::server::{AnswerResult, ServerRequest, Subscription};
 use crate::node::watch::Watches;
 
-pub(super) use service::{CAPACITY, LimitedRate, Slowdown};
+pub(super) use service::{LimitedRate, Slowdown};
 
 /// The state shared by all parts of a simulated world.
 #[derive(Debug)]
@@ -160,6 +160,8 @@ pub(super) struct Network {
     connections: Vec<Vec<Connection>>,
     /// When each server with a limited rate will have executed the requests in its queue.
     busy_until: Vec<u64>,
+    /// The total time that servers with a limited rate have spent on requests.
+    pub(super) server_time: u64,
     pub(super) clients: Vec<ClientStatus>,
     pub(super) recorder: Recorder,
     /// The watched locks, indexed by client and then by node.
@@ -208,6 +210,7 @@ impl Network {
             events: BTreeMap::new(),
             event_count: 0,
             busy_until: vec![0; nodes],
+            server_time: 0,
             connections: (0..clients)
                 .map(|_| (0..nodes).map(|_| Connection::default()).collect())
                 .collect(),
@@ -486,7 +489,7 @@ impl Network {
     fn plan_delivery(&mut self, client: usize, node: usize, now: u64) -> Delivery {
         let fault = self.connection_fault(now);
         let delay = self.delay(now);
-        let answer_delay = self.delay(now) - 1 + self.slowdown(now);
+        let answer_delay = self.delay(now) - 1 + self.slowdown(client, now);
         let until_closed = self.rng.between(1, 20);
         let extra_delay = self.rng.between(1, 300);
 

@@ -1,11 +1,12 @@
 //! A node as one client sees it. Its connection delays messages, loses them and breaks.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::clock::Clock;
 use super::coverage::Situation;
@@ -178,7 +179,7 @@ impl Node for SimulatedNode {
         &self.name
     }
 
-    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, mut reply: ReplyTo) {
         if matches!(request.action, Action::Acquire { .. } | Action::ReadOwner) {
             // Record the start of the attempt now, because the client may be paused before the request is sent.
             let owner = &request.owner;
@@ -188,8 +189,15 @@ impl Node for SimulatedNode {
         let node = self.clone();
         let request = Arc::clone(request);
         let execution = async move {
-            let answer = node.execute(&request, reply.node());
-            let answer = request.last_deadline().limit(answer).await;
+            let mut answer = pin!(node.execute(&request, reply.node()));
+            let answer = match timeout_at(request.deadline.at(), &mut answer).await {
+                Ok(answer) => answer,
+                Err(_) if request.counts_late() => {
+                    reply.report_timeout(&request);
+                    request.last_deadline().limit(answer).await
+                }
+                Err(_) => Err(request.deadline.missed()),
+            };
             if request.is_renewal() && answer.is_ok() && request.deadline.at() < Instant::now() {
                 node.shared
                     .network()

@@ -2,7 +2,9 @@
 //! milliseconds, so the results do not depend on the machine.
 
 mod fleet;
+mod kind;
 mod latency;
+mod table;
 
 use std::ops::Range;
 

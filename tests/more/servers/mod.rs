@@ -5,6 +5,7 @@ mod client_urls;
 mod cluster;
 mod connections;
 mod late_renewals;
+mod late_results;
 mod managed;
 mod promotion;
 mod replicas;

@@ -197,7 +197,7 @@ async fn send_routed(
                     }
                 ) =>
             {
-                server.wait_for_replicas(deadline).await?;
+                server.wait_for_replicas(request.last_deadline()).await?;
                 return Ok(released);
             }
             answer => return answer,
@@ -216,7 +216,7 @@ impl Node for RedisNode {
         &self.config.name
     }
 
-    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, mut reply: ReplyTo) {
         let request = Arc::clone(request);
         let server = match &self.servers {
             Servers::One(server) if self.config.replicas == 0 => server.try_server(),
@@ -248,7 +248,8 @@ impl Node for RedisNode {
                     let is_late = in_time.is_err();
                     let mut answer = in_time.unwrap_or_else(|_| Err(request.deadline.missed()));
                     record_metrics(&meter, &request, &answer);
-                    if is_late && request.is_renewal() {
+                    if is_late && request.counts_late() {
+                        reply.report_timeout(&request);
                         answer = request.last_deadline().limit(routed).await;
                     }
                     reply.send(answer);

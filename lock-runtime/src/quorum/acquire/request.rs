@@ -1,7 +1,7 @@
 //! What a caller requests from the nodes, and in which order it contacts them.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::key::LockKey;
 use crate::node::{Lookup, Remaining, ResultLimit, Token};
@@ -22,6 +22,8 @@ pub(crate) struct AcquireRequest {
     /// Whether the attempt goes ahead of new calls and is never rejected if the servers are overloaded. This is for
     /// nested calls, jobs, leaders, operators and calls that have already used the servers.
     pub(crate) has_priority: bool,
+    /// For an attempt to store a result, the time from which a reduced limit no longer delays it.
+    pub(crate) send_by: Option<Instant>,
     /// Receives a busy lock's remaining TTL. Set for a single-key call's last attempt if the lock is likely to be busy.
     pub(crate) remaining: Option<Remaining>,
     pub(crate) result_limit: Option<Arc<ResultLimit>>,
@@ -48,6 +50,7 @@ impl AcquireRequest {
             lookup: None,
             origin: Origin::New,
             has_priority: false,
+            send_by: None,
             remaining: None,
             result_limit: None,
             held_as: None,

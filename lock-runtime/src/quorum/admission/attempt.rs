@@ -1,9 +1,11 @@
 //! Admits attempts, which are the only requests that admission control can reject.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use tokio::task::coop::consume_budget;
+use tokio::time::timeout_at;
 
+use super::load::Load;
 use super::{Denied, Priority, Slot};
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -19,8 +21,7 @@ impl Quorum {
         self: &Arc<Self>,
         request: &AcquireRequest,
     ) -> Result<Slot, LockError> {
-        // In memory or during an outage, nothing else would make a loop of calls yield.
-        consume_budget().await;
+        self.yields.tick().await;
         let shard = match &request.permit {
             Some(wire_key) => self.shard("", wire_key),
             None => self.shard(&self.prefix, request.key.as_str()),
@@ -37,7 +38,7 @@ impl Quorum {
             return Ok(slot);
         }
         // Boxed, so that the future of each call stays small.
-        match Box::pin(self.wait_for_slot(shard, priority)).await {
+        match Box::pin(self.wait_to_attempt(shard, priority, request.send_by)).await {
             Ok(slot) => Ok(slot),
             Err(Denied::Stopped) => Err(LockError::shutting_down(&request.key)),
             Err(Denied::Overloaded) => {
@@ -49,6 +50,24 @@ impl Quorum {
                 Err(self.no_majority_error(request, shard))
             }
         }
+    }
+
+    async fn wait_to_attempt(
+        self: &Arc<Self>,
+        shard: ShardId,
+        priority: Priority,
+        send_by: Option<Instant>,
+    ) -> Result<Slot, Denied> {
+        let admitted = self.wait_for_slot(shard, priority);
+        let Some(send_by) = send_by else {
+            return admitted.await;
+        };
+        if self.runtime.now() < send_by
+            && let Ok(outcome) = timeout_at(send_by.into(), admitted).await
+        {
+            return outcome;
+        }
+        self.wait_for_slot(shard, Priority::UrgentResult).await
     }
 
     /// Names the nodes that have kept an attempt from starting.
@@ -68,6 +87,12 @@ impl Quorum {
         };
         let replies: Vec<_> = self.nodes.iter().map(failure).collect();
         refusal::error(self, request, Decision::NoQuorum, &replies)
+    }
+
+    /// Whether a majority of this key's servers is connected and responding, however late.
+    pub(in crate::quorum) fn is_available(&self, key: &LockKey) -> bool {
+        let shard = self.shard(&self.prefix, key.as_str());
+        Load::of(self, shard).lag != Lag::Unavailable
     }
 
     /// Whether new calls for this key are currently rejected if they find no slot.

@@ -40,8 +40,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The kinds of request, in the order in which they get the slots of a reduced window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Another attempt to store a result. A reduced limit does not apply, because the work could otherwise be repeated.
-    /// Like any attempt, it waits for servers that are [behind](Lag::Behind), which are sent no acquire.
+    /// An attempt to store a result whose lock is close to expiry. A reduced limit does not apply, because the work could
+    /// otherwise be repeated. Like any attempt, it waits for servers that are [behind](Lag::Behind).
+    UrgentResult,
+    /// Another attempt to store a result.
     Result,
     Renewal,
     /// An attempt by a running function.
@@ -54,7 +56,8 @@ pub(super) enum Priority {
 }
 
 impl Priority {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
+        Self::UrgentResult,
         Self::Result,
         Self::Renewal,
         Self::Nested,

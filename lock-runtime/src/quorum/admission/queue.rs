@@ -145,6 +145,8 @@ impl Queue {
         if !priority.is_attempt() {
             return match load.lag {
                 _ if load.is_shutting_down => true,
+                // Only this process may be getting late responses, while others are waiting for the key.
+                _ if priority == Priority::Release && !self.window.is_overloaded() => true,
                 Lag::Behind => self.is_stuck(load),
                 // After a single pause, a delay would only use up time that the lock may need in an outage.
                 _ if priority == Priority::Renewal && !self.window.is_overloaded() => true,
@@ -154,7 +156,8 @@ impl Queue {
         match load.lag {
             _ if self.window.in_use(priority) >= MAX_LIMIT => false,
             Lag::Behind => false,
-            _ if priority == Priority::Result || !self.window.is_reduced() => true,
+            _ if priority == Priority::UrgentResult || !self.window.is_reduced() => true,
+            _ if priority == Priority::Result && load.is_shutting_down => true,
             Lag::CaughtUp => self.fits_window(priority, load),
             // If an overload has caused the outage, more attempts would keep the remaining nodes overloaded. A few are
             // needed, for example to detect that a Redis replica is back.

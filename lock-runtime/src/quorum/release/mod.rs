@@ -1,7 +1,7 @@
 //! Releases a lock on the nodes.
 //!
 //! A release is queued synchronously, behind the request for the lock, so it can start from `Drop`. Waiting for the
-//! responses is optional. Releases are [held back](held_back) while the servers are timing out, and wait in a
+//! responses is optional. Releases are [held back](held_back) while the servers are overloaded, and wait in a
 //! [`backlog`] during a burst. [`retries`] resends those that fail. All three run on the manager's thread, and keep it
 //! alive even if the manager is dropped.
 //!
@@ -13,7 +13,9 @@ pub(super) mod background;
 mod backlog;
 mod held_back;
 pub(super) mod other_processes;
+mod own_result;
 mod retries;
+mod success;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -29,14 +31,15 @@ use super::replies::{Collector, Inbox, Reply, count};
 use super::rules::votes::majority;
 use crate::error::{NodeVote, Vote};
 use crate::key::LockKey;
-use crate::node::Kept;
 use crate::node::{Action, Answer, NodeCommand, NodeError, Ownership};
 use crate::telemetry::CallMetrics;
 use crate::util::mutex::Locked;
 
 pub(super) use backlog::Backlogs;
 pub(super) use held_back::HeldBack;
+pub(super) use own_result::LateWait;
 pub(super) use retries::Retries;
+pub(super) use success::Success;
 
 /// A handle to a release in progress. Dropping the handle does not cancel the release.
 #[derive(Debug)]
@@ -51,6 +54,8 @@ struct ReleaseCollector {
     /// Held from when the release is sent until a majority has responded.
     slot: Mutex<Option<Slot>>,
     responses: AtomicUsize,
+    /// How many waits must end before the release is concluded: that for the nodes' replies, and any [`LateWait`].
+    waits: AtomicUsize,
 }
 
 /// A release, and the nodes to which it has yet to be sent.
@@ -105,6 +110,7 @@ impl Release {
         let quorum = Arc::clone(&releasing.quorum);
         let record = releasing.success.as_ref();
         let weight = 1 + record.map_or(0, |success| success.kept.bytes() / 1024);
+        let waits = 1 + usize::from(releasing.is_own_result());
         let inbox = Inbox::new(
             quorum.nodes.len(),
             ReleaseCollector {
@@ -113,6 +119,7 @@ impl Release {
                 is_in_background: AtomicBool::new(false),
                 slot: Mutex::default(),
                 responses: AtomicUsize::new(0),
+                waits: AtomicUsize::new(waits),
             },
         );
         let Releasing { owner, success, .. } = &inbox.collector.releasing;
@@ -220,6 +227,19 @@ impl Collector for ReleaseCollector {
 
     fn all_answered(inbox: &Arc<Inbox<Self>>) {
         inbox.collector.free_slot(false);
+        Self::end_wait(inbox);
+    }
+}
+
+impl ReleaseCollector {
+    fn end_wait(inbox: &Arc<Inbox<Self>>) {
+        if inbox.collector.waits.fetch_sub(1, Ordering::AcqRel) == 1 {
+            Self::conclude(inbox);
+        }
+    }
+
+    /// Counts the outcome, and queues a retry for each node that needs one.
+    fn conclude(inbox: &Arc<Inbox<Self>>) {
         let Releasing {
             quorum,
             released_by,
@@ -299,12 +319,35 @@ impl Releasing {
         ends_valid_lease && self.success.is_none() && self.keep_until.is_none()
     }
 
+    fn resend_by(&self) -> Option<Instant> {
+        self.success.as_ref()?.resend_by
+    }
+
+    fn is_own_result(&self) -> bool {
+        self.resend_by().is_some()
+    }
+
     fn request(&self, is_retry: bool) -> Arc<NodeCommand> {
+        let late_timeout = (self.is_own_result() && !is_retry).then_some(self.ttl);
+        NodeCommand::with_late_timeout(
+            &self.owner,
+            self.action(is_retry),
+            self.quorum.deadline(),
+            late_timeout,
+        )
+    }
+
+    /// A copy that a server is sent even while it is behind, unlike an ordinary retry.
+    fn urgent_copy(&self) -> Arc<NodeCommand> {
+        NodeCommand::new(&self.owner, self.action(false), self.quorum.deadline())
+    }
+
+    fn action(&self, is_retry: bool) -> Action {
         let now = || self.quorum.runtime.now();
         let keep = self
             .keep_until
             .and_then(|until| until.checked_duration_since(now()));
-        let action = Action::Release {
+        Action::Release {
             keep: keep.filter(|left| !left.is_zero()),
             was_held: self.was_granted,
             is_retry,
@@ -312,8 +355,7 @@ impl Releasing {
                 .success
                 .as_ref()
                 .and_then(|success| success.kept(now())),
-        };
-        NodeCommand::new(&self.owner, action, self.quorum.deadline())
+        }
     }
 
     fn votes(&self, replies: &[Reply]) -> Vec<NodeVote> {
@@ -329,49 +371,5 @@ impl Releasing {
             None if was_lost(replies) => None,
             None => Some(Vote::Failed(held_back::REASON.into())),
         })
-    }
-}
-
-/// The last-run record or result that a release stores on all nodes.
-#[derive(Debug)]
-pub(super) struct Success {
-    /// The record, with its TTL measured from `at`.
-    kept: Kept,
-    at: Instant,
-    is_chosen: AtomicBool,
-}
-
-impl Success {
-    pub(super) fn new(kept: Kept, at: Instant) -> Self {
-        Self {
-            kept,
-            at,
-            is_chosen: AtomicBool::new(false),
-        }
-    }
-
-    /// Records that a majority has confirmed the write. Returns whether it is a result that was sent as a mere
-    /// proposal, which nodes with a larger fencing token may have rejected.
-    pub(super) fn mark_chosen(&self) -> bool {
-        self.is_chosen.store(true, Ordering::Release);
-        self.kept.result().is_some_and(|result| !result.is_chosen)
-    }
-
-    /// Returns the record with its TTL measured from `now`, or `None` for a last-run record that has expired.
-    pub(super) fn kept(&self, now: Instant) -> Option<Kept> {
-        let mut kept = self.kept.clone();
-        if let Kept::Result(result) = &mut kept {
-            result.is_chosen |= self.is_chosen.load(Ordering::Acquire);
-            result.keeps_lock &= !result.is_chosen;
-            // Send even an expired result, because a release without it would be confirmed as if it had been stored.
-            result.left = result
-                .left
-                .saturating_sub(now.saturating_duration_since(self.at))
-                .max(Duration::from_millis(1));
-            return Some(kept);
-        }
-        let left = kept.left_mut();
-        *left = left.checked_sub(now.saturating_duration_since(self.at))?;
-        Some(kept)
     }
 }

@@ -2,20 +2,21 @@
 //! release that stores a record is retried for longer.
 //!
 //! One task per node sends one [window](crate::quorum::window) at a time, so a node that is down costs little even if
-//! many releases are queued for it. While admission control limits the requests, releases without a record start with
-//! a small window, which doubles as long as the node confirms them all.
+//! many releases are queued for it. While admission control limits the requests, it starts with a small window, which
+//! doubles as long as the node confirms all of it. Results go first. Jobs' records are never limited, and neither is one
+//! copy of an unconfirmed result whose lock is close to expiry.
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::sleep;
 
-use super::ReleaseCollector;
-use crate::node::{Answer, NodeError, ReplyTo};
+use super::{ReleaseCollector, is_confirmed};
+use crate::node::{Answer, Lag, NodeError, ReplyTo};
 use crate::quorum::capacity::MAX_LOCKS;
 use crate::quorum::replies::Inbox;
 use crate::quorum::{Quorum, window};
@@ -25,7 +26,7 @@ use crate::util::time::Backoff;
 /// The maximum number of retried releases that only deliver a record, because their lock is already released.
 const MAX_RECORDS: usize = 1 << 10;
 
-/// The first window for releases without a record, if the servers are timing out.
+/// The first window for limited releases, if the servers are timing out.
 const MIN_LIMIT: usize = 2;
 
 /// The minimum and maximum backoff between retries.
@@ -49,23 +50,30 @@ pub(in crate::quorum) struct Retries {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// The releases that store a record. They have their own queue, so that they never wait behind limited ones.
-    records: VecDeque<Arc<Retry>>,
+    /// The releases that are never limited.
+    unlimited: VecDeque<Arc<Retry>>,
+    results: VecDeque<Arc<Retry>>,
     plain: VecDeque<Arc<Retry>>,
     has_task: bool,
 }
 
 impl Queue {
     fn push(&mut self, retry: Arc<Retry>) {
-        match retry.release.collector.releasing.success {
-            Some(_) => self.records.push_back(retry),
+        match &retry.release.collector.releasing.success {
+            Some(success) if success.kept.result().is_some() => self.results.push_back(retry),
+            Some(_) => self.unlimited.push_back(retry),
             None => self.plain.push_back(retry),
         }
     }
 
     fn remove_expired(&mut self, now: Instant) {
-        self.records.retain(|retry| now < retry.expires);
-        self.plain.retain(|retry| now < retry.expires);
+        for retries in [&mut self.unlimited, &mut self.results, &mut self.plain] {
+            retries.retain(|retry| now < retry.expires);
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.unlimited.is_empty() && self.results.is_empty() && self.plain.is_empty()
     }
 }
 
@@ -76,6 +84,8 @@ struct Retry {
     expires: Instant,
     /// The number of nodes that have not confirmed the release.
     missing: AtomicUsize,
+    /// A bit set of the nodes that have been sent their urgent copy.
+    urgent_copies: AtomicU64,
     /// Whether a shutdown waits for this retry.
     blocks_shutdown: bool,
     /// The number of semaphore permits taken, or `None` if the limit was reached. Storing a tokio permit instead would
@@ -117,6 +127,7 @@ impl Retries {
             release: Arc::clone(release),
             expires: now.checked_add(time).unwrap_or(now),
             missing: AtomicUsize::new(nodes.len()),
+            urgent_copies: AtomicU64::new(0),
             blocks_shutdown,
             room: limit
                 .try_acquire_many(weight)
@@ -165,6 +176,31 @@ impl Retries {
     }
 }
 
+impl Retry {
+    /// Whether the node has executed an earlier copy, whose response arrived after the timeout.
+    fn was_executed(&self, node: usize) -> bool {
+        let releasing = &self.release.collector.releasing;
+        match releasing.success {
+            Some(_) => self
+                .release
+                .read(|replies| matches!(replies[node], Some(Ok(Answer::Released { .. })))),
+            None => !releasing.owner.sent_to.contains(node),
+        }
+    }
+
+    /// Whether this is a holder's unconfirmed result that cannot wait any longer, and that the node could execute now.
+    fn is_urgent(&self, node: usize, now: Instant) -> bool {
+        let releasing = &self.release.collector.releasing;
+        let quorum = &releasing.quorum;
+        releasing
+            .resend_by()
+            .is_some_and(|resend_by| resend_by <= now || !quorum.lifecycle.is_open())
+            && self.urgent_copies.load(Ordering::Relaxed) & (1 << node) == 0
+            && !self.release.read(is_confirmed)
+            && quorum.nodes[node].lag(quorum.shard("", &releasing.owner.key)) != Lag::Unavailable
+    }
+}
+
 impl Drop for Retry {
     fn drop(&mut self) {
         let quorum = &self.release.collector.releasing.quorum;
@@ -185,7 +221,7 @@ impl Drop for Retry {
 struct Task {
     quorum: Arc<Quorum>,
     node: usize,
-    /// How many releases without a record may be sent at a time while the servers are timing out.
+    /// How many limited releases may be sent at a time while the servers are timing out.
     limit: usize,
     is_done: bool,
 }
@@ -201,7 +237,7 @@ impl Task {
                 backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
             }
             let mut queue = self.quorum.retries.nodes[self.node].locked();
-            self.is_done = queue.records.is_empty() && queue.plain.is_empty();
+            self.is_done = queue.is_empty();
             if self.is_done {
                 *queue = Queue::default();
             }
@@ -210,8 +246,12 @@ impl Task {
 
     /// Sends one window of releases, and requeues those that fail. Returns whether the node confirmed any.
     async fn send_window(&mut self) -> bool {
-        let mut sent = self.send_from(|queue| queue.records.pop_front(), usize::MAX);
-        sent.extend(self.send_from(|queue| queue.plain.pop_front(), self.limit));
+        self.exempt_urgent_results();
+        let mut sent = self.send_from(|queue| queue.unlimited.pop_front(), usize::MAX);
+        let results = self.send_from(|queue| queue.results.pop_front(), self.limit);
+        let rest = self.limit.saturating_sub(results.len());
+        sent.extend(results);
+        sent.extend(self.send_from(|queue| queue.plain.pop_front(), rest));
         let count = sent.len();
         let mut confirmed = 0;
         for (retry, answer) in sent {
@@ -225,6 +265,21 @@ impl Task {
         let next = if confirmed == count { 2 * count } else { 0 };
         self.limit = next.max(MIN_LIMIT);
         confirmed > 0
+    }
+
+    fn exempt_urgent_results(&self) {
+        let now = self.quorum.runtime.now();
+        let mut queue = self.queue().locked();
+        let Queue {
+            unlimited, results, ..
+        } = &mut *queue;
+        results.retain(|retry| {
+            let is_urgent = retry.is_urgent(self.node, now);
+            if is_urgent {
+                unlimited.push_back(Arc::clone(retry));
+            }
+            !is_urgent
+        });
     }
 
     /// Sends up to one window from one of the queues, but stops at `limit` if the servers are timing out.
@@ -244,14 +299,21 @@ impl Task {
                 let ReleaseCollector {
                     releasing, weight, ..
                 } = &retry.release.collector;
-                if releasing.success.is_none() && !releasing.owner.sent_to.contains(self.node) {
-                    // The node has executed an earlier copy, whose response arrived after the timeout.
+                if retry.was_executed(self.node) {
                     self.confirm(&retry);
                     continue;
                 }
                 room = room.saturating_sub(*weight);
                 let (reply, answer) = ReplyTo::future(self.node);
-                self.quorum.nodes[self.node].send(&releasing.request(true), reply);
+                let request = if retry.is_urgent(self.node, now) {
+                    retry
+                        .urgent_copies
+                        .fetch_or(1 << self.node, Ordering::Relaxed);
+                    releasing.urgent_copy()
+                } else {
+                    releasing.request(true)
+                };
+                self.quorum.nodes[self.node].send(&request, reply);
                 sent.push((Arc::clone(&retry), answer));
                 if sent.len() >= limit && self.quorum.is_congested(self.node, &releasing.owner.key)
                 {

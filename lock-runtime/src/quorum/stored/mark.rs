@@ -12,6 +12,7 @@
 
 mod withdrawals;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,11 +20,15 @@ use super::Found;
 use crate::error::{LockError, Vote};
 use crate::key::LockKey;
 use crate::node::{Action, Answer, NodeCommand, Ownership, TOKEN_LIMIT};
+use crate::quorum::late::CanVote;
 use crate::quorum::replies::{Inbox, IsDecided, Reply, count};
 use crate::quorum::rules::votes::majority;
 use crate::quorum::{Grant, Quorum};
 
 pub(in crate::quorum) use withdrawals::Withdrawals;
+
+/// Fails if the holder's lease has ended.
+type CheckLease<'a> = &'a (dyn Fn() -> Result<(), LockError> + Sync);
 
 /// A lock holder's handle for storing, reading and deleting its key's in-doubt markers.
 #[derive(Clone, Debug)]
@@ -80,15 +85,15 @@ impl Marks {
     pub(crate) async fn store(
         self,
         life: Duration,
-        check_lease: impl FnOnce() -> Result<(), LockError>,
+        check_lease: CheckLease<'_>,
     ) -> Result<(), LockError> {
         let mut unconfirmed = PendingMark(Some(self.clone()), life);
         self.quorum.withdrawals.send_now(&self.quorum, &self.key);
         let inbox = Inbox::<IsDecided>::new(self.quorum.nodes.len(), |replies| {
             is_stored(replies) || other_mark_age(replies).is_some()
         });
-        self.send(&inbox, self.mark(life));
-        inbox.wait_for_decision().await;
+        let has_stored = |reply: &Reply| matches!(reply, Some(Ok(Answer::Granted { .. })));
+        self.mark(&inbox, life, has_stored, check_lease).await?;
         inbox.read(|replies| match other_mark_age(replies) {
             Some(age) => Err(LockError::InDoubt {
                 key: self.key.clone(),
@@ -108,12 +113,16 @@ impl Marks {
         not(feature = "remember"),
         allow(dead_code, reason = "it is for results")
     )]
-    pub(crate) async fn read_age(&self) -> Result<Option<Duration>, LockError> {
+    pub(crate) async fn read_age(
+        &self,
+        check_lease: CheckLease<'_>,
+    ) -> Result<Option<Duration>, LockError> {
         let inbox = Inbox::<IsDecided>::new(self.quorum.nodes.len(), |replies| {
             has_majority(replies) || other_mark_age(replies).is_some()
         });
-        self.send(&inbox, self.mark(self.ttl));
-        inbox.wait_for_decision().await;
+        let has_responded = |reply: &Reply| matches!(reply, Some(Ok(_)));
+        self.mark(&inbox, self.ttl, has_responded, check_lease)
+            .await?;
         inbox.read(|replies| match other_mark_age(replies) {
             None if !has_majority(replies) => Err(self.failed(replies, NOT_ASKED)),
             age => Ok(age),
@@ -142,12 +151,36 @@ impl Marks {
         inbox.read(has_majority)
     }
 
-    fn mark(&self, ttl: Duration) -> Action {
-        Action::Mark {
+    /// Sends the marker to all nodes, and waits for their votes. Fails if the lease ends while they are late.
+    ///
+    /// The future is boxed, so that its timer does not become part of each guarded function's type.
+    fn mark<'a>(
+        &'a self,
+        inbox: &'a Arc<Inbox<IsDecided>>,
+        life: Duration,
+        can_vote: CanVote,
+        check_lease: CheckLease<'a>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), LockError>> + Send + Sync + 'a>> {
+        let quorum = &self.quorum;
+        let action = Action::Mark {
             token: self.token,
             cleared: self.cleared,
-            ttl,
-        }
+            ttl: life,
+        };
+        let sent = quorum.runtime.now();
+        let request =
+            NodeCommand::with_late_timeout(&self.owner, action, quorum.deadline(), Some(self.ttl));
+        inbox.send(&quorum.nodes, &request, |_, _| true);
+        Box::pin(async move {
+            inbox.wait_for_decision().await;
+            if !inbox.depends_on_late_responses() {
+                return Ok(());
+            }
+            let may_wait = || quorum.runtime.since(sent) < self.ttl && check_lease().is_ok();
+            let late = quorum.wait_for_late_responses(inbox, &self.owner.key, can_vote, may_wait);
+            quorum.runtime.run(pin!(late)).await;
+            check_lease()
+        })
     }
 
     fn send(&self, inbox: &Arc<Inbox<IsDecided>>, action: Action) {

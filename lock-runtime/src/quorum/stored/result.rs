@@ -17,7 +17,7 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
@@ -25,6 +25,7 @@ use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Content, Kept, KeptResult, Kind, Lookup, ResultLimit, ResultLookup};
+use crate::quorum::release::LateWait;
 use crate::quorum::{
     AcquireRequest, Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed,
 };
@@ -109,6 +110,11 @@ impl Quorum {
 }
 
 impl Grant {
+    /// When a third of the lock's TTL is left. A result's retry must not wait longer, or the work could be repeated.
+    fn resend_by(&self) -> Instant {
+        self.sent.checked_add(self.ttl / 3 * 2).unwrap_or(self.sent)
+    }
+
     fn has_result(&self) -> bool {
         matches!(&self.found, Found::Result(found) if !found.was_cleared())
     }
@@ -123,23 +129,40 @@ impl Grant {
             }
         };
         let since = self.quorum.runtime.since(self.sent);
-        let written = self.write(found.content, found.left.saturating_sub(since));
+        let mut written = self.write(found.content, found.left.saturating_sub(since));
         Err(NotAcquired::Done(Kept::Result(written.confirmed().await?)))
     }
 
     /// Releases the lock, and proposes `content` as the result under this grant's fencing token.
     fn write(mut self, content: Arc<Content>, left: Duration) -> SentResult {
-        let result = KeptResult {
+        let result = self.proposal(content, left);
+        self.store_on_release(Kept::Result(result.clone()));
+        SentResult {
+            result,
+            release: self.release(),
+            late_wait: None,
+        }
+    }
+
+    /// Like [`write`](Self::write), for the result of the holder's own function.
+    fn write_own(self, content: Arc<Content>, left: Duration) -> SentResult {
+        let resend_by = self.resend_by();
+        let result = self.proposal(content, left);
+        let (release, late_wait) = self.release_with_own_result(result.clone(), resend_by);
+        SentResult {
+            result,
+            release,
+            late_wait: Some(late_wait),
+        }
+    }
+
+    fn proposal(&self, content: Arc<Content>, left: Duration) -> KeptResult {
+        KeptResult {
             token: self.fencing_token().unwrap_or(0),
             content,
             left,
             is_chosen: false,
             keeps_lock: self.keeps_lock,
-        };
-        self.store_on_release(Kept::Result(result.clone()));
-        SentResult {
-            result,
-            release: self.release(),
         }
     }
 
@@ -147,6 +170,7 @@ impl Grant {
     /// that rejects the result keeps the lock. Otherwise no node keeps it, because it could block the next holder.
     pub(crate) fn store(mut self, content: Arc<Content>, life: Duration, is_held: bool) -> Storing {
         let quorum = Arc::clone(&self.quorum);
+        let resend_by = self.resend_by();
         quorum
             .reserved_memory
             .record_result_size(content.payload.len());
@@ -159,11 +183,12 @@ impl Grant {
                 lookup: Some(Lookup::Result(ResultLookup::IgnoreResult)),
                 origin: Origin::Running,
                 has_priority: true,
+                send_by: Some(resend_by),
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
                 ..AcquireRequest::new(&self.key, self.ttl)
             },
             _reservation: mem::replace(&mut self.found, Found::Nothing),
-            first: self.write(content, life),
+            first: self.write_own(content, life),
         }
     }
 }
@@ -172,10 +197,14 @@ impl Grant {
 struct SentResult {
     result: KeptResult,
     release: Release,
+    late_wait: Option<LateWait>,
 }
 
 impl SentResult {
-    async fn confirmed(&self) -> Result<KeptResult, LockError> {
+    async fn confirmed(&mut self) -> Result<KeptResult, LockError> {
+        if let Some(late_wait) = self.late_wait.take() {
+            late_wait.run().await;
+        }
         let key = self.release.key();
         match self.release.confirmed().await {
             Ok(()) => Ok(self.result.clone()),
@@ -206,7 +235,7 @@ impl Storing {
     /// # Errors
     ///
     /// Returns this function's own result if none was chosen within one TTL, or before the manager stopped.
-    pub(crate) async fn chosen(&self) -> Result<KeptResult, KeptResult> {
+    pub(crate) async fn chosen(&mut self) -> Result<KeptResult, KeptResult> {
         let mut may_have_locks = true;
         let chosen = timeout(self.request.ttl, async {
             if let Ok(chosen) = self.first.confirmed().await {
@@ -239,12 +268,17 @@ impl Storing {
         }
     }
 
-    async fn propose_again(&self) -> Option<KeptResult> {
+    async fn propose_again(&mut self) -> Option<KeptResult> {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         while self.quorum.lifecycle.admits(self.request.origin) {
             if let Ok(chosen) | Err(NotAcquired::Done(Kept::Result(chosen))) = self.propose().await
             {
                 return Some(chosen);
+            }
+            // Only one attempt is exempt from the limit, and one that fails in an outage does not count.
+            if self.quorum.is_available(&self.request.key) {
+                let now = self.quorum.runtime.now();
+                self.request.send_by.take_if(|send_by| *send_by <= now);
             }
             sleep(backoff.next()).await;
         }
@@ -257,7 +291,7 @@ impl Storing {
             .quorum
             .acquire(&self.request, Strategy::AllAtOnce)
             .await?;
-        let written = grant.settle().await?.write(Arc::clone(content), *left);
+        let mut written = grant.settle().await?.write_own(Arc::clone(content), *left);
         Ok(written.confirmed().await?)
     }
 }

@@ -9,14 +9,6 @@ use super::{Event, Network, Request};
 use crate::node::{Action, NodeError};
 use crate::simulation::server::ServerRequest;
 
-/// The calls per second that a server can complete, each with one acquire and one release.
-pub(in crate::simulation) const CAPACITY: u64 = 1_000 / (COMMAND_MILLIS + SCRIPT_MILLIS);
-
-const COMMAND_MILLIS: u64 = 1;
-
-/// A script, such as a release or a renewal, counts as three commands.
-const SCRIPT_MILLIS: u64 = 3;
-
 /// A queue that takes this long outlasts every lock. It ends the world, because a collapse takes minutes to simulate.
 const MAX_BACKLOG: u64 = 8_000;
 
@@ -32,6 +24,8 @@ pub(in crate::simulation) struct LimitedRate {
 pub(in crate::simulation) struct Slowdown {
     pub(in crate::simulation) time: Range<u64>,
     pub(in crate::simulation) delay: RangeInclusive<u64>,
+    /// The only client that is affected, or `None` for all.
+    pub(in crate::simulation) client: Option<usize>,
 }
 
 impl LimitedRate {
@@ -39,23 +33,39 @@ impl LimitedRate {
     fn finishes_at(&self, turn: u64, request: &ServerRequest) -> u64 {
         let is_paused = self.pause.contains(&turn);
         let start = if is_paused { self.pause.end } else { turn };
-        let is_script = matches!(request, ServerRequest::Lock(command)
-            if !matches!(command.action, Action::Acquire { .. } | Action::ReadOwner));
-        start
-            + if is_script {
-                SCRIPT_MILLIS
-            } else {
-                COMMAND_MILLIS
-            }
+        start + cost(request)
+    }
+}
+
+/// A request's server time: one millisecond for each command, including those that a script usually runs.
+fn cost(request: &ServerRequest) -> u64 {
+    let ServerRequest::Lock(command) = request else {
+        return 1;
+    };
+    match command.action {
+        Action::Acquire {
+            lookup: Some(_), ..
+        }
+        | Action::Release {
+            record: Some(_), ..
+        }
+        | Action::Mark { .. } => 5,
+        Action::Acquire { fence: Some(_), .. } | Action::RaiseFence(_) => 4,
+        Action::Release { .. } | Action::Renew { .. } | Action::Unmark(_) => 3,
+        Action::Acquire { .. } | Action::ReadOwner => 1,
     }
 }
 
 impl Network {
     /// Returns the random delay that a [`Slowdown`] adds to the response to a request that is sent now.
-    pub(super) fn slowdown(&mut self, now: u64) -> u64 {
+    pub(super) fn slowdown(&mut self, sender: usize, now: u64) -> u64 {
         let rate = self.scenario.limited_rate.as_ref();
         match rate.and_then(|rate| rate.slowdown.as_ref()) {
-            Some(Slowdown { time, delay }) if time.contains(&now) => {
+            Some(Slowdown {
+                time,
+                delay,
+                client,
+            }) if time.contains(&now) && client.is_none_or(|client| client == sender) => {
                 self.rng.between(*delay.start(), *delay.end())
             }
             _ => 0,
@@ -81,6 +91,7 @@ impl Network {
         let done = rate.map_or(now, |rate| rate.finishes_at(turn, &request.command));
         let crashes_at = self.scenario.incarnations[node][request.incarnation].to;
         self.busy_until[node] = done.min(crashes_at);
+        self.server_time += cost(&request.command);
 
         if let Some((at, _)) = &mut request.reply {
             let planned = *at;

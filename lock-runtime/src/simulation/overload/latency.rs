@@ -27,7 +27,11 @@ fn small_fleet(seed: u64) -> Fleet {
 
 fn run(mut fleet: Fleet, delay: RangeInclusive<u64>, load: u64) -> Report {
     let time = START..END;
-    fleet.servers.slowdown = Some(Slowdown { time, delay });
+    fleet.servers.slowdown = Some(Slowdown {
+        time,
+        delay,
+        client: None,
+    });
     let end = END + 3 * SECOND;
     let report = fleet::run(&fleet, &phases([(end, load)]));
     println!("{fleet:?}");

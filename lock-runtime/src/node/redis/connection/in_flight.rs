@@ -103,8 +103,8 @@ impl InFlight {
     }
 
     /// Fails the lock requests that have missed their deadline, and returns the next deadline. All requests have the
-    /// same timeout, so deadlines are checked in queue order. A renewal is only marked as overdue, because its late
-    /// response still counts.
+    /// same timeout, so deadlines are checked in queue order. A request whose late response still counts is only
+    /// marked as overdue.
     pub(super) fn fail_overdue(&mut self, now: Instant) -> Option<Instant> {
         while let Some(caller) = self.callers.get_mut(self.checked) {
             if let Caller::Lock(server, queued) = caller {
@@ -114,10 +114,11 @@ impl InFlight {
                 }
                 self.overdue = self.checked + 1;
                 self.shared.has_overdue.store(true, Ordering::Relaxed);
-                if !queued.request.is_renewal() {
+                if !queued.request.counts_late() {
                     time_out(caller);
                 } else if !mem::replace(&mut queued.is_overdue, true) {
                     server.record_timeout(queued);
+                    queued.reply.report_timeout(&queued.request);
                 }
             }
             self.checked += 1;

@@ -95,7 +95,7 @@ pub(super) trait ReadAnswer: Send + Sync {
 
     fn read_pair(self: Arc<Self>, request: QueuedRequest, answers: [Value; 2]);
 
-    /// Records that a renewal has missed its deadline. Its response is still read when it arrives.
+    /// Records that a request has missed its deadline. Its response is still read when it arrives.
     fn record_timeout(&self, request: &QueuedRequest);
 }
 
@@ -115,7 +115,7 @@ pub(super) struct QueuedRequest {
     pub(super) declares_waiters: bool,
     /// Whether the request is sent as two commands, and so expects two responses.
     pub(super) is_pair: bool,
-    /// Whether this is a renewal that has already been recorded as a timeout.
+    /// Whether this request has already been recorded as a timeout.
     pub(super) is_overdue: bool,
 }
 

@@ -2,8 +2,12 @@
 //! The simulation tests whole fleets.
 
 mod long_route;
+#[cfg(feature = "remember")]
+mod marks;
 mod releases;
 mod renewals;
+#[cfg(feature = "remember")]
+mod results;
 mod server;
 
 use std::pin::pin;
@@ -295,24 +299,26 @@ async fn jobs_leaders_and_nested_calls_go_first_and_are_not_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reduced_window_does_not_delay_another_attempt_to_store_a_result() {
+async fn attempts_to_store_a_result_obey_a_reduced_window_until_a_shutdown() {
     let world = World::new().await;
     world.time_out(millis(300)).await;
     sleep(millis(100)).await;
     let quorum = &world.locks.inner.quorum;
-    let admitted_of_50 = |lookup| {
+    let admitted_of_20 = |lookup| {
         let request = AcquireRequest {
             lookup,
             has_priority: true,
             ..AcquireRequest::new(&"k".into(), TTL)
         };
-        let admit = |_| unconstrained(quorum.admit_attempt(&request)).now_or_never();
-        let slots: Vec<_> = (0..50).filter_map(admit).map(Result::unwrap).collect();
+        let admit = |_| quorum.admit_attempt(&request).now_or_never();
+        let slots: Vec<_> = (0..20).filter_map(admit).map(Result::unwrap).collect();
         slots.len()
     };
-    assert!(admitted_of_50(None) < 5);
+    assert!(admitted_of_20(None) < 5);
     let storing = Lookup::Result(ResultLookup::IgnoreResult);
-    assert_eq!(admitted_of_50(Some(storing)), 50);
+    assert!(admitted_of_20(Some(storing)) < 5);
+    quorum.lifecycle.drain();
+    assert_eq!(admitted_of_20(Some(storing)), 20);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,16 +1,25 @@
-//! Tests which releases are held back while the servers are timing out.
+//! Tests which releases are held back while the servers are overloaded.
 
 use super::*;
 
 impl World {
-    fn releases_of(&self, prefix: &str) -> usize {
+    pub(super) fn releases_of(&self, prefix: &str) -> usize {
         self.count(prefix, |action| matches!(action, Action::Release { .. }))
+    }
+
+    /// Returns just after a surge, when the servers are idle but still count as overloaded.
+    async fn end_surge(&self) {
+        drop(self.overload().await);
+        sleep(millis(700)).await;
+        self.change(3, |state| state.distance = millis(1));
+        assert!(self.locks.inner.quorum.is_overloaded(&"held".into()));
     }
 
     /// Ends 100 leases while the servers are behind.
     async fn with_held_back_releases(pause: Duration, ttl: Duration) -> Self {
         let world = Self::new().await;
         let leases = world.hold(100, ttl).await;
+        world.end_surge().await;
         world.time_out(pause).await;
         drop(leases);
         sleep(millis(20)).await;
@@ -20,9 +29,19 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
+async fn late_responses_alone_hold_no_release_back() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    world.time_out(TTL).await;
+    drop(leases);
+    assert_eq!(world.releases_of("held"), 100);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_waits_for_one_timeout_and_its_release_follows_the_recovery() {
     let world = World::new().await;
     let leases = world.hold(100, TTL).await;
+    world.end_surge().await;
     world.time_out(millis(1000)).await;
     let began = Instant::now();
     let mut results = join_all(leases.into_iter().map(Lease::release)).await;
@@ -38,15 +57,16 @@ async fn a_call_waits_for_one_timeout_and_its_release_follows_the_recovery() {
 async fn a_jobs_success_and_its_retries_are_not_held_back() {
     let world = World::new().await;
     let leases = world.hold(100, TTL).await;
+    let (end, ended) = tokio::sync::watch::channel(());
     let jobs = (0..50).map(|number| {
+        let mut ended = ended.clone();
         let job = world.locks.lock(format!("job:{number}")).every(TTL);
-        job.run(async |_| {
-            sleep(millis(300)).await;
-            Ok::<_, ()>(())
-        })
+        job.run(async move |_| ended.changed().await)
     });
     let _jobs: JoinSet<_> = jobs.collect();
+    world.end_surge().await;
     world.time_out(TTL).await;
+    end.send(()).unwrap();
     drop(leases);
     sleep(millis(50)).await;
     assert_eq!(world.releases_of("job"), 50);
@@ -63,6 +83,7 @@ async fn a_release_with_hold_at_least_is_not_held_back() {
         request.hold_at_least(TTL / 2).acquire().await.unwrap()
     }))
     .await;
+    world.end_surge().await;
     world.time_out(TTL).await;
     drop(leases);
     sleep(millis(20)).await;
@@ -72,6 +93,7 @@ async fn a_release_with_hold_at_least_is_not_held_back() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_attempt_releases_its_other_keys_at_once() {
     let world = World::new().await;
+    world.end_surge().await;
     // This call puts the first shard behind after it has granted the keys below, but before those attempts fail.
     world.change(3, |state| state.distance = TTL);
     let _overdue = tokio::spawn(world.call("slow"));

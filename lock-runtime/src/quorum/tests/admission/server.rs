@@ -1,13 +1,15 @@
 //! A mock node with two shards, each with its own queue, speed and distance.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
-    Pending, ReplyTo, ShardId, VotingState, WaiterId, Watched,
+    NodeError, Pending, ReplyTo, ShardId, VotingState, WaiterId, Watched,
 };
 
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -24,6 +26,8 @@ pub(super) struct Server {
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) state: Mutex<State>,
+    /// Fails the outstanding requests, like a dropped connection.
+    pub(super) reset: Notify,
 }
 
 #[derive(Debug)]
@@ -36,6 +40,8 @@ pub(super) struct State {
     pub(super) requests: Vec<Arc<NodeCommand>>,
     /// Whether requests fail without reaching the server.
     pub(super) is_down: bool,
+    /// How many of the next results and in-doubt markers are rejected.
+    pub(super) rejections: usize,
     /// How many requests have timed out, and still await their response.
     overdue: usize,
 }
@@ -49,8 +55,10 @@ impl Server {
                 free_at: Instant::now(),
                 requests: Vec::new(),
                 is_down: false,
+                rejections: 0,
                 overdue: 0,
             }),
+            reset: Notify::new(),
         };
         Arc::new(Self {
             name: number.to_string().into(),
@@ -64,7 +72,7 @@ impl Node for Server {
         &self.name
     }
 
-    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
+    fn send(&self, request: &Arc<NodeCommand>, mut reply: ReplyTo) {
         if let Err(error) = request.begin_send(reply.node()) {
             return reply.send(Err(error));
         }
@@ -78,28 +86,43 @@ impl Node for Server {
         state.free_at = state.free_at.max(Instant::now()) + state.cost;
         state.requests.push(Arc::clone(request));
         let arrives = state.free_at + state.distance;
-        drop(state);
         let answer = match request.action {
+            Action::Release {
+                record: Some(_), ..
+            }
+            | Action::Mark { .. }
+                if state.rejections > 0 =>
+            {
+                state.rejections -= 1;
+                Answer::NotOurs
+            }
             Action::Release { .. } => Answer::Released { others_wait: false },
             _ => Answer::granted(0),
         };
-        let deadline = request.deadline;
-        let is_renewal = request.is_renewal();
+        drop(state);
+        let request = Arc::clone(request);
         tokio::spawn(async move {
-            let mut reply = Some(reply);
-            if timeout_at(deadline.at(), sleep_until(arrives))
-                .await
-                .is_err()
-            {
-                shard.state.lock().unwrap().overdue += 1;
-                if let Some(reply) = reply.take_if(|_| !is_renewal) {
-                    reply.send(Err(deadline.missed()));
+            let mut response = pin!(async {
+                match timeout_at(arrives, shard.reset.notified()).await {
+                    Ok(()) => Err(NodeError::Disconnected("reset".into())),
+                    Err(_) => Ok(answer),
                 }
-                sleep_until(arrives).await;
-                shard.state.lock().unwrap().overdue -= 1;
+            });
+            if let Ok(answer) = timeout_at(request.deadline.at(), &mut response).await {
+                return reply.send(answer);
             }
+            shard.state.lock().unwrap().overdue += 1;
+            let reply = if request.counts_late() {
+                reply.report_timeout(&request);
+                Some(reply)
+            } else {
+                reply.send(Err(request.deadline.missed()));
+                None
+            };
+            let answer = response.await;
+            shard.state.lock().unwrap().overdue -= 1;
             if let Some(reply) = reply {
-                reply.send(Ok(answer));
+                reply.send(answer);
             }
         });
     }
