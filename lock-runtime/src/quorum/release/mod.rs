@@ -328,7 +328,8 @@ impl Releasing {
     }
 
     fn request(&self, is_retry: bool) -> Arc<NodeCommand> {
-        let late_timeout = (self.is_own_result() && !is_retry).then_some(self.ttl);
+        // Only a holder's own result waits for a late response, but for any record it makes a copy unnecessary.
+        let late_timeout = (self.success.is_some() && !is_retry).then_some(self.ttl);
         NodeCommand::with_late_timeout(
             &self.owner,
             self.action(is_retry),
