@@ -90,6 +90,11 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Lag::CaughtUp
     }
 
+    /// The earliest missed deadline among the requests that the shard's server has yet to respond to.
+    fn overdue_since(&self, _: ShardId) -> Option<Instant> {
+        None
+    }
+
     /// Why the shard's server cannot vote right now, if that is known without sending a request.
     fn known_failure(&self, _: ShardId) -> Option<NodeError> {
         None

@@ -227,6 +227,10 @@ impl Node for SimulatedNode {
         }
     }
 
+    fn overdue_since(&self, _: ShardId) -> Option<Instant> {
+        self.pipeline().overdue_since()
+    }
+
     fn watch(self: Arc<Self>, key: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {
         Box::pin(async move {
             let incarnation = self.connect().await?;

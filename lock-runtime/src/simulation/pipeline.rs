@@ -122,9 +122,13 @@ impl Pipeline {
     }
 
     fn has_overdue(&self) -> bool {
+        self.overdue_since().is_some()
+    }
+
+    pub(super) fn overdue_since(&self) -> Option<Instant> {
         let mut requests = self.outstanding.iter();
         let first = requests.find_map(|request| request.deadline);
-        first.is_some_and(|deadline| deadline <= Instant::now())
+        first.filter(|deadline| *deadline <= Instant::now())
     }
 
     fn is_quiet_for(&self, timeouts: u32) -> bool {

@@ -41,7 +41,7 @@ use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all, try_join};
 use futures_util::stream::FuturesUnordered;
 use redis::Value;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::connect_error::ConnectError;
 use super::{
@@ -279,6 +279,14 @@ impl Node for RedisNode {
                 .server_of(shard)
                 .map_or(Lag::Unavailable, |server| server.lag()),
         }
+    }
+
+    fn overdue_since(&self, shard: ShardId) -> Option<Instant> {
+        let server = match &self.servers {
+            Servers::One(server) => server.try_server(),
+            Servers::Cluster(cluster) => cluster.server_of(shard)?.try_server(),
+        };
+        server.ok()?.connection.overdue_since()
     }
 
     fn known_failure(&self, shard: ShardId) -> Option<NodeError> {

@@ -12,15 +12,27 @@ pub(super) struct Load {
     pub(super) node_timeout: Duration,
     /// The lag of the slowest node in the fastest majority.
     pub(super) lag: Lag,
+    /// When the oldest outstanding request timed out, unless a majority has caught up.
+    pub(super) overdue_since: Option<Instant>,
     pub(super) is_shutting_down: bool,
 }
 
 impl Load {
     pub(super) fn of(quorum: &Quorum, shard: ShardId) -> Self {
+        let lag = majority_lag(quorum, shard);
+        let overdue_since = match lag {
+            Lag::CaughtUp => None,
+            Lag::Behind | Lag::Unavailable => quorum
+                .nodes
+                .iter()
+                .filter_map(|node| node.overdue_since(shard))
+                .min(),
+        };
         Self {
             now: quorum.runtime.now(),
             node_timeout: quorum.node_timeout,
-            lag: majority_lag(quorum, shard),
+            lag,
+            overdue_since: overdue_since.map(Into::into),
             is_shutting_down: !quorum.lifecycle.is_open(),
         }
     }

@@ -31,6 +31,10 @@ const GROWTH: f64 = 0.25;
 /// does that only once, whereas an overload returns each time that the limit grows.
 const EPISODES_FOR_OVERLOAD: u32 = 2;
 
+/// A response that is overdue for this many times `node_timeout` is stuck in a long queue. A route that is this slow could
+/// hardly keep a connection open.
+const FAR_BEHIND_TIMEOUTS: u32 = 3;
+
 /// For how long the window remembers congestion, as a multiple of `node_timeout`.
 const MEMORY_TIMEOUTS: u32 = 12;
 
@@ -61,6 +65,8 @@ pub(super) struct Window {
     needed_at: Instant,
     /// How often the servers have begun to time out since they were last healthy.
     episodes: u32,
+    /// Whether a server has been [far behind](FAR_BEHIND_TIMEOUTS) since the limit was reduced.
+    was_far_behind: bool,
     /// When the servers were last known to respond in time. It is only updated while the limit is reduced.
     responded_at: Instant,
     /// The fastest recent response time, which estimates the network's share of a response time.
@@ -81,6 +87,7 @@ impl Window {
             timed_out_at: None,
             needed_at: now,
             episodes: 0,
+            was_far_behind: false,
             responded_at: now,
             fastest: Duration::MAX,
             measured_at: now,
@@ -117,11 +124,22 @@ impl Window {
         self.episodes >= EPISODES_FOR_OVERLOAD
     }
 
+    /// Whether releases must wait for a slot. Timeouts alone are no reason, because only this process may be getting late
+    /// responses, while others wait for its keys. But the releases of long calls can fill a server's queue for seconds
+    /// before the timeouts have returned often enough to count as an overload.
+    pub(super) fn limits_releases(&self) -> bool {
+        self.is_overloaded() || self.was_far_behind
+    }
+
     /// Records the servers' state, and forgets congestion that has ended.
     pub(super) fn observe(&mut self, load: &Load, has_waiters: bool) {
         if load.lag == Lag::Behind {
             self.timed_out_at = Some(load.now);
         }
+        let is_far_behind = load
+            .overdue_since
+            .is_some_and(|since| load.has_passed(FAR_BEHIND_TIMEOUTS, since));
+        self.was_far_behind = is_far_behind || self.was_far_behind && self.is_reduced();
         if !self.is_reduced() {
             return;
         }

@@ -116,15 +116,14 @@ fn results_survive_a_surge() {
     assert_cells(Kind::Remember, &[LONG], &[Fault::Surge]);
 }
 
-#[cfg(feature = "remember")]
 #[test]
-fn points_of_no_return_survive_a_pause() {
-    assert_cells(Kind::NoReturn, &[LONG], &[Fault::Pause]);
+fn jobs_survive_a_pause() {
+    assert_cells(Kind::Job, &[RENEWED], &[Fault::Pause]);
 }
 
 #[test]
-fn jobs_survive_late_responses() {
-    assert_cells(Kind::Job, &[RENEWED], &[Fault::LateResponses]);
+fn held_locks_survive_a_wave_of_releases() {
+    assert_cells(Kind::SeveralKeys, &[LONG], &[Fault::Surge]);
 }
 
 mod long {

@@ -19,8 +19,9 @@ pub(super) struct InFlight {
     /// The number of callers at the front that need no further deadline check, because they have no deadline or have
     /// already timed out.
     checked: usize,
-    /// The number of callers at the front, up to the last one that has timed out.
-    overdue: usize,
+    /// One entry for each caller at the front, up to the last one that has timed out: the deadline that it has missed, or
+    /// that of the next caller that has one.
+    overdue: VecDeque<Instant>,
     /// The responses collected so far for the first caller, if it expects several.
     answers: Vec<Value>,
     /// True until the connection's first caller, the handshake, has received all its responses.
@@ -33,7 +34,7 @@ impl InFlight {
             shared,
             callers: VecDeque::new(),
             checked: 0,
-            overdue: 0,
+            overdue: VecDeque::new(),
             answers: Vec::new(),
             is_handshake: true,
         }
@@ -66,10 +67,9 @@ impl InFlight {
         }
         self.is_handshake = false;
         self.checked = self.checked.saturating_sub(1);
-        if self.overdue == 1 {
-            self.shared.has_overdue.store(false, Ordering::Relaxed);
+        if self.overdue.pop_front().is_some() {
+            self.shared.set_overdue_since(self.overdue.front().copied());
         }
-        self.overdue = self.overdue.saturating_sub(1);
         let caller = self.callers.pop_front();
         self.shared
             .in_flight
@@ -112,8 +112,8 @@ impl InFlight {
                 if deadline.at() > now {
                     return Some(deadline.at());
                 }
-                self.overdue = self.checked + 1;
-                self.shared.has_overdue.store(true, Ordering::Relaxed);
+                self.overdue.resize(self.checked + 1, deadline.at());
+                self.shared.set_overdue_since(self.overdue.front().copied());
                 if !queued.request.counts_late() {
                     time_out(caller);
                 } else if !mem::replace(&mut queued.is_overdue, true) {

@@ -131,6 +131,8 @@ struct Shared {
     is_closed: AtomicBool,
     /// Whether a request has timed out, and its response is still outstanding.
     has_overdue: AtomicBool,
+    /// The deadline of the oldest such request.
+    overdue_since: Mutex<Option<Instant>>,
     /// The number of callers that the task has taken from the outbox and that still await a response.
     in_flight: AtomicUsize,
     /// An upper bound on the bytes of large stored results that are still outstanding. Once it reaches
@@ -299,6 +301,10 @@ impl Connection {
         self.0.has_overdue.load(Ordering::Relaxed)
     }
 
+    pub(super) fn overdue_since(&self) -> Option<Instant> {
+        *self.0.overdue_since.locked()
+    }
+
     pub(super) fn lag(&self) -> Lag {
         if self.is_silent() {
             Lag::Unavailable
@@ -359,6 +365,11 @@ impl Caller {
 impl Shared {
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
         self.outbox.locked()
+    }
+
+    fn set_overdue_since(&self, since: Option<Instant>) {
+        *self.overdue_since.locked() = since;
+        self.has_overdue.store(since.is_some(), Ordering::Relaxed);
     }
 
     fn unanswered(&self, outbox: &Outbox) -> usize {

@@ -373,3 +373,22 @@ async fn a_connection_is_behind_until_its_late_responses_have_arrived() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_reports_its_oldest_missed_deadline() {
+    let (connection, mut server) = connected();
+    let mut deadlines = Vec::new();
+    for _ in 0..2 {
+        deadlines.push(Some(Instant::now() + TIMEOUTS.request));
+        queue(&connection, &testing::release(&testing::owner("k"), None));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    assert_eq!(connection.overdue_since(), None);
+    tokio::time::sleep(TIMEOUTS.request).await;
+    for deadline in deadlines {
+        assert_eq!(connection.overdue_since(), deadline);
+        server.write_all(b":1\r\n").await.expect("open");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(connection.overdue_since(), None);
+}

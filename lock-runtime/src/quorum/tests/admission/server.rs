@@ -1,5 +1,6 @@
 //! A mock node with two shards, each with its own queue, speed and distance.
 
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -42,8 +43,8 @@ pub(super) struct State {
     pub(super) is_down: bool,
     /// How many of the next results and in-doubt markers are rejected.
     pub(super) rejections: usize,
-    /// How many requests have timed out, and still await their response.
-    overdue: usize,
+    /// The deadlines of the requests that have timed out, and still await their response.
+    overdue: VecDeque<Instant>,
 }
 
 impl Server {
@@ -56,7 +57,7 @@ impl Server {
                 requests: Vec::new(),
                 is_down: false,
                 rejections: 0,
-                overdue: 0,
+                overdue: VecDeque::new(),
             }),
             reset: Notify::new(),
         };
@@ -111,7 +112,12 @@ impl Node for Server {
             if let Ok(answer) = timeout_at(request.deadline.at(), &mut response).await {
                 return reply.send(answer);
             }
-            shard.state.lock().unwrap().overdue += 1;
+            shard
+                .state
+                .lock()
+                .unwrap()
+                .overdue
+                .push_back(request.deadline.at());
             let reply = if request.counts_late() {
                 reply.report_timeout(&request);
                 Some(reply)
@@ -120,7 +126,7 @@ impl Node for Server {
                 None
             };
             let answer = response.await;
-            shard.state.lock().unwrap().overdue -= 1;
+            shard.state.lock().unwrap().overdue.pop_front();
             if let Some(reply) = reply {
                 reply.send(answer);
             }
@@ -134,9 +140,14 @@ impl Node for Server {
     fn lag(&self, ShardId(index): ShardId) -> Lag {
         match *self.shards[usize::from(index)].state.lock().unwrap() {
             State { is_down: true, .. } => Lag::Unavailable,
-            State { overdue: 0, .. } => Lag::CaughtUp,
+            State { ref overdue, .. } if overdue.is_empty() => Lag::CaughtUp,
             State { .. } => Lag::Behind,
         }
+    }
+
+    fn overdue_since(&self, ShardId(index): ShardId) -> Option<Instant> {
+        let state = self.shards[usize::from(index)].state.lock().unwrap();
+        state.overdue.front().copied()
     }
 
     not_used!();
