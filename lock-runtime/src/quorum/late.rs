@@ -26,7 +26,7 @@ impl Quorum {
         inbox: &Inbox<C>,
         wire_key: &str,
         can_vote: CanVote,
-        may_wait: impl Fn() -> bool,
+        mut may_wait: impl FnMut() -> bool,
     ) {
         while inbox.depends_on_late_responses()
             && self.needs_overdue_nodes(inbox, wire_key, can_vote)

@@ -3,7 +3,9 @@
 use super::{TTL, replicas};
 use futures_util::future::join_all;
 use lock_runtime::{LockError, LockManager, LockManagerBuilder, NodeSpec};
-use lock_tests::{Cluster, DEADLINE, Fleet, Mode, RedisServer, SentinelDeployment, ready};
+use lock_tests::{
+    Cluster, DEADLINE, Fleet, Mode, RedisServer, SentinelDeployment, eventually_blocking, ready,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Barrier;
@@ -190,6 +192,9 @@ async fn a_split_vote_does_not_wait_for_a_frozen_node() {
     let locks = manager(fleet.builder()).await;
     let gate = Gate::new(1);
     let split = gate.inject(|| {
+        eventually_blocking(DEADLINE, "all nodes have the lock", || {
+            fleet.nodes_with("k") == 3
+        });
         fleet.servers()[0].pause();
         fleet.servers()[1].command::<()>(&["SET", "{k}:fence", "4000000000000000"]);
     });

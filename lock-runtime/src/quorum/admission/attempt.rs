@@ -21,7 +21,6 @@ impl Quorum {
         self: &Arc<Self>,
         request: &AcquireRequest,
     ) -> Result<Slot, LockError> {
-        self.yields.tick().await;
         let shard = match &request.permit {
             Some(wire_key) => self.shard("", wire_key),
             None => self.shard(&self.prefix, request.key.as_str()),

@@ -83,3 +83,20 @@ async fn a_split_vote_waits_for_a_late_node_but_not_for_a_silent_one() {
         assert_eq!(took <= 2 * NODE_TIMEOUT, is_silent);
     }
 }
+
+/// Otherwise, the server could execute the marker without its withdrawal, and the key would stay in doubt.
+#[tokio::test(start_paused = true)]
+async fn the_wait_ends_before_a_silent_connection_is_closed() {
+    let world = World::new().await;
+    let fault = async {
+        world.pause(TTL);
+        sleep(2 * NODE_TIMEOUT).await;
+        world.change(3, |state| state.is_down = true);
+    };
+    let (passed, took) = world.pass_point(TTL, fault).await;
+    assert!(passed.unwrap_err().is_outage());
+    assert!(
+        (4 * NODE_TIMEOUT..5 * NODE_TIMEOUT).contains(&took),
+        "{took:?}"
+    );
+}
