@@ -15,9 +15,9 @@ const PRODUCT: i64 = 9921;
 /// The maximum number of attempts to create the tables. An attempt can fail if another process is creating them too.
 const SET_UP_ATTEMPTS: u32 = 10;
 
-/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that
+/// How long a call waits for a connection, including the time to open one. It is below `wait`, so that
 /// payments still commit when the pool is overloaded.
-const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+const POOL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);

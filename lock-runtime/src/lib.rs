@@ -60,7 +60,7 @@
 //! | `metrics-025`, `metrics` | Metrics through version 0.25 or 0.24 of the `metrics` crate, and the `buckets` module |
 //! | `remember` | Idempotency keys: with `remember` and `request`, a retry gets the first call's result |
 //! | `sqlx-08`, `sqlx-09` | sqlx 0.8 or 0.9 pools as `database`. Version 0.9 requires Rust 1.94. |
-//! | `sea-orm-2`, `diesel-async-010` | These ORMs' pools as `database`. `SeaORM` requires Rust 1.94. |
+//! | `sea-orm-2`, `diesel-async-010` | These ORMs' pools as `database`. `SeaORM` requires Rust 1.94, and Diesel's newest dependencies 1.95. |
 //! | `tls-aws-lc-rs`, `tls` | `rediss://` URLs and the `Tls` type, using aws-lc-rs or *ring* |
 //!
 //! ## TLS

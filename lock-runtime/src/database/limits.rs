@@ -86,11 +86,12 @@ pub(super) fn timeout_error(limit: Duration) -> DatabaseError {
     DatabaseError::new(None, format!("no answer in {limit:.0?}"))
 }
 
-pub(super) fn pool_timeout_error(limit: Duration) -> DatabaseError {
-    let cause = "it is full or the database is unreachable";
+/// `limit_name` tells the user which setting to change.
+pub(super) fn pool_timeout_error(limit: Duration, limit_name: &str) -> DatabaseError {
+    let cause = "it is full, or the database is unreachable or slow to connect";
     DatabaseError::new(
         None,
-        format!("{POOL_TIMEOUT} in {limit:.1?}, because {cause}"),
+        format!("{POOL_TIMEOUT} in {limit:.1?} ({limit_name}), because {cause}"),
     )
 }
 

@@ -89,7 +89,12 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         let session =
             wait_with_requeue(limit, Arc::strong_count(&counted) > MANY_WAITERS, connect).await;
         drop(counted);
-        let session = session.unwrap_or_else(|| Err(pool_timeout_error(limit)));
+        let session = session.unwrap_or_else(|| {
+            Err(pool_timeout_error(
+                limit,
+                "this call's own limit, which depends on `wait` and `ttl`",
+            ))
+        });
         let mut session = session.map_err(failed)?;
 
         let left = max_wait.saturating_sub(quorum.runtime.since(began));

@@ -218,9 +218,34 @@ async fn a_call_with_an_idle_connection_gives_up_behind_pgbouncer() {
 }
 
 #[tokio::test]
+async fn the_pools_timeout_covers_the_ping_of_an_idle_connection_behind_pgbouncer() {
+    let (postgres, _) = start().await;
+    let pooler = postgres.pooler(1);
+    connect(&pooler.url, 1).await.close().await;
+    let options = PgPoolOptions::new().acquire_timeout(5 * SECOND);
+    let pool = options.connect(&pooler.url).await.unwrap();
+    lock_tests::eventually(DEADLINE, "the connection is idle", || pool.num_idle() == 1).await;
+    pooler.admin("PAUSE");
+    let db = gated(pool, watch::Sender::new(true));
+    let error = call(alone().lock("account").ttl(TTL), &db)
+        .await
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("in 5.0s (the pool's `acquire_timeout`)"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
 async fn a_full_pool_is_named_whichever_timeout_ends_the_wait() {
     let (postgres, _) = start().await;
-    let calls = [5 * SECOND, HOUR].map(async |pool_timeout| {
+    let limits = [
+        (5 * SECOND, "5.0s (the pool's `acquire_timeout`)"),
+        (HOUR, "(this call's own limit"),
+    ];
+    let calls = limits.map(async |(pool_timeout, limit)| {
         let options = PgPoolOptions::new()
             .max_connections(1)
             .acquire_timeout(pool_timeout);
@@ -230,6 +255,10 @@ async fn a_full_pool_is_named_whichever_timeout_ends_the_wait() {
         let account = alone().lock("account").ttl(8 * SECOND);
         let error = call(account, &db).await.unwrap_err().to_string();
         assert!(error.contains("the pool gave no connection in"), "{error}");
+        assert!(
+            error.contains(limit) && error.contains("slow to connect"),
+            "{error}"
+        );
     });
     join_all(calls).await;
 }

@@ -1,1 +1,7 @@
-CREATE TABLE bookings (id bigserial PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL);
+CREATE TABLE bookings (
+    id bigserial PRIMARY KEY,
+    customer bigint NOT NULL,
+    idempotency_key uuid NOT NULL,
+    cents bigint NOT NULL,
+    UNIQUE (customer, idempotency_key)
+);

@@ -26,6 +26,12 @@ async fn a_retry_waits_for_the_standby(call: impl AsyncFn(PgPool) -> Result<(), 
         }
         let error = lock_error(call.await);
         assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+        assert!(
+            error
+                .to_string()
+                .contains("a retry is safe if the function with `transaction`"),
+            "{error}"
+        );
         assert_eq!(rows(&primary), "1");
     }
     primary.stop();

@@ -29,9 +29,9 @@ use recovery::Recovery;
 use shop::Shop;
 use stripe::Stripe;
 
-/// How long a call waits for a connection, including the time to open one. It is well below `wait`, so that
+/// How long a call waits for a connection, including the time to open one. It is below `wait`, so that
 /// payments still commit when the pool is overloaded.
-const POOL_TIMEOUT: Duration = Duration::from_secs(2);
+const POOL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -212,7 +212,7 @@ macro_rules! impl_driver {
                 let is_queued = self.num_idle() == 0 && self.size() >= self.options().get_max_connections();
                 let limit = self.options().get_acquire_timeout();
                 let connection = match wait_with_requeue(limit, is_queued, acquire).await {
-                    None | Some(Err(Error::PoolTimedOut)) => return Err(pool_timeout_error(limit)),
+                    None | Some(Err(Error::PoolTimedOut)) => return Err(pool_timeout_error(limit, "the pool's `acquire_timeout`")),
                     Some(connection) => connection,
                 };
                 let checkout = Some(Checkout { connection: connection.map_err(connect_error)?, state: TransactionState::Idle });

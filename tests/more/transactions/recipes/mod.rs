@@ -1,5 +1,6 @@
 //! The recipes with a database, as the README, `docs/recipes.md` and `docs/transactions.md` print them.
 
+mod bookings;
 mod calls;
 mod drivers;
 mod once;

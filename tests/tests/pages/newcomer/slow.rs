@@ -288,7 +288,7 @@ async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     ] {
         project.build(&(replaced(&source, printed, key) + TWO_PURCHASES));
         let postgres = Postgres::start();
-        postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, cents bigint)");
+        postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, idempotency_key uuid, cents bigint)");
         for _try in 0..2 {
             let mut command = project.command(Some("memory()"));
             command.env("DATABASE_URL", postgres.url());
