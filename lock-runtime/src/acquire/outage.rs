@@ -77,10 +77,13 @@ impl WaitingCaller<'_> {
             Some(error) => error,
             None => match attempt.await {
                 Err(NotAcquired::Refused(LockError::NoQuorum {
-                    key, reason, votes, ..
+                    key,
+                    reason,
+                    votes,
+                    cause,
+                    ..
                 })) => {
-                    let error =
-                        LockError::no_quorum(&key, format!("not acquired: {reason}"), votes);
+                    let error = cause.error(&key, format!("not acquired: {reason}"), votes);
                     // After a rejection, the nodes are still serving other calls, so only this one continues without them.
                     if !error.was_rejected() {
                         outage.0.locked().get_or_insert_with(|| LastFailure {

@@ -80,7 +80,7 @@ pub(super) fn to_lock_error(key: LockKey, step: Step, error: &DatabaseError) -> 
         // This is how rustls reports a certificate that does not match the host name.
         (_, Step::Begin) if error.message.contains("not valid for name") => (down, FIX_TLS_NAME),
         (_, Step::Begin) if error.code.as_deref() == Some(TLS_FAILURE_CODE) => (down, FIX_TLS),
-        (_, Step::Begin) if error.message.starts_with(POOL_TIMEOUT) => (down, FIX_POOL),
+        (_, Step::Begin) if error.is_pool_timeout => (down, FIX_POOL),
         (_, Step::Begin) if error.message.contains("query_wait_timeout") => (down, FIX_POOLER_WAIT),
         // `PgBouncer` uses this code for nearly every error, most often when it rejects a connection.
         (_, Step::Begin) if error.code.as_deref() == Some("08P01") => (down, FIX_POOLER_LOGIN),
@@ -108,9 +108,6 @@ pub(super) fn to_lock_error(key: LockKey, step: Step, error: &DatabaseError) -> 
 
 /// The custom SQLSTATE that our sqlx driver assigns to TLS failures. Class `08` stands for connection errors.
 pub(super) const TLS_FAILURE_CODE: &str = "08TLS";
-
-/// The start of the message for a checkout that timed out.
-pub(super) const POOL_TIMEOUT: &str = "the pool gave no connection";
 
 const FIX_POOL: &str = "check what holds its connections, and that the database runs";
 const FIX_DOWN: &str = "check that the database runs, that the login is right, and that the pool has a free connection";

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
-use super::failure::POOL_TIMEOUT;
 use super::{DatabaseError, Session};
 use crate::options::LockOptions;
 use crate::quorum::Quorum;
@@ -89,10 +88,13 @@ pub(super) fn timeout_error(limit: Duration) -> DatabaseError {
 /// `limit_name` tells the user which setting to change.
 pub(super) fn pool_timeout_error(limit: Duration, limit_name: &str) -> DatabaseError {
     let cause = "it is full, or the database is unreachable or slow to connect";
-    DatabaseError::new(
-        None,
-        format!("{POOL_TIMEOUT} in {limit:.1?} ({limit_name}), because {cause}"),
-    )
+    DatabaseError {
+        code: None,
+        message: format!(
+            "the pool gave no connection in {limit:.1?} ({limit_name}), because {cause}"
+        ),
+        is_pool_timeout: true,
+    }
 }
 
 /// Waits up to `limit` for a connection. `wait` makes one attempt with the given timeout, and returns `None` if it

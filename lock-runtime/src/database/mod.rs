@@ -203,6 +203,7 @@ pub struct DatabaseError {
     pub code: Option<String>,
     /// The error message. It is logged, so it must not contain row data.
     pub message: String,
+    is_pool_timeout: bool,
 }
 
 impl DatabaseError {
@@ -211,6 +212,7 @@ impl DatabaseError {
         Self {
             code: code.map(str::to_owned),
             message: message.into(),
+            is_pool_timeout: false,
         }
     }
 }

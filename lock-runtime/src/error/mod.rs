@@ -1,5 +1,6 @@
 //! The error types for acquiring a lock, releasing it and configuring a manager.
 
+mod cause;
 mod config;
 mod last_run;
 mod message;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use crate::key::LockKey;
 
+use cause::NoQuorumCause;
 pub(crate) use config::MAX_NODES;
 pub use config::{AlreadyInstalled, ConfigError};
 pub use last_run::LastRun;
@@ -104,6 +106,8 @@ pub enum LockError {
         reason: Arc<str>,
         /// Each node's last response.
         votes: Vec<NodeVote>,
+        #[doc(hidden)]
+        cause: NoQuorumCause,
     },
 
     /// The lock was lost, and the function was cancelled if it was running.
@@ -418,32 +422,28 @@ impl LockError {
         reason: impl Into<Arc<str>>,
         votes: Vec<NodeVote>,
     ) -> Self {
-        Self::NoQuorum {
-            key: key.clone(),
-            elapsed: Duration::ZERO,
-            reason: reason.into(),
-            votes,
-        }
+        NoQuorumCause::Other.error(key, reason, votes)
     }
 
     pub(crate) fn granted_late(key: &LockKey, taken: Duration, ttl: Duration) -> Self {
         let reason = format!(
-            "granted only after {taken:.1?}, which is too late for a ttl of {ttl:.1?}{LATE_CAUSE}"
+            "granted only after {taken:.1?}, which is too late for a ttl of {ttl:.1?}; this process was stalled, or the ttl is too short"
         );
-        Self::no_quorum(key, reason, Vec::new())
+        NoQuorumCause::GrantedLate.error(key, reason, Vec::new())
     }
 
     pub(crate) fn was_granted_late(&self) -> bool {
-        matches!(self, Self::NoQuorum { reason, .. } if reason.ends_with(LATE_CAUSE))
+        matches!(self, Self::NoQuorum { cause, .. } if *cause == NoQuorumCause::GrantedLate)
     }
 
     pub(crate) fn nodes_overloaded(key: &LockKey) -> Self {
-        Self::no_quorum(key, OVERLOAD_CAUSE, Vec::new())
+        let reason = "the lock nodes are overloaded, so the attempt was not sent; retry later, or add Redis capacity";
+        NoQuorumCause::Rejected.error(key, reason, Vec::new())
     }
 
     /// Whether admission control rejected the attempt, although the nodes are responding.
     pub(crate) fn was_rejected(&self) -> bool {
-        matches!(self, Self::NoQuorum { reason, .. } if reason.ends_with(OVERLOAD_CAUSE))
+        matches!(self, Self::NoQuorum { cause, .. } if *cause == NoQuorumCause::Rejected)
     }
 
     pub(crate) fn needs_remember(key: &LockKey) -> Self {
@@ -495,9 +495,3 @@ impl LockError {
         self
     }
 }
-
-/// The suffix of a `NoQuorum` reason that identifies a lock that was granted too late, as opposed to a node failure.
-const LATE_CAUSE: &str = "; this process was stalled, or the ttl is too short";
-
-/// The suffix of a `NoQuorum` reason that identifies an attempt that admission control rejected.
-const OVERLOAD_CAUSE: &str = "the lock nodes are overloaded, so the attempt was not sent; retry later, or add Redis capacity";

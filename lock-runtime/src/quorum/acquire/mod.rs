@@ -143,9 +143,12 @@ impl Quorum {
         };
         let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {
-            LockError::NoQuorum { reason, votes, .. } => {
-                LockError::no_quorum(key, format!("was not cleared: {reason}"), votes)
-            }
+            LockError::NoQuorum {
+                reason,
+                votes,
+                cause,
+                ..
+            } => cause.error(key, format!("was not cleared: {reason}"), votes),
             error => error,
         })
     }

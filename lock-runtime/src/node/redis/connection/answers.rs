@@ -7,7 +7,7 @@ use std::io::{self, Read};
 
 use redis::{Parser, RedisResult, Value};
 
-use super::TOO_LONG;
+use super::{TOO_LONG, TOO_LONG_KIND};
 
 /// The maximum size of a response in bytes. A longer one closes the connection, so that a server cannot exhaust this
 /// process's memory.
@@ -49,9 +49,7 @@ impl Answers {
                 Ok(Some(value))
             }
             Err(_) if arrived.is_exhausted && self.partial_bytes <= MAX_RESPONSE_BYTES => Ok(None),
-            Err(_) if arrived.is_exhausted => {
-                Err(io::Error::new(io::ErrorKind::InvalidData, TOO_LONG).into())
-            }
+            Err(_) if arrived.is_exhausted => Err((TOO_LONG_KIND, TOO_LONG).into()),
             Err(error) => Err(error),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use redis::{ErrorKind, RedisConnectionInfo, RedisError};
 
-use super::{Evidence, TOO_LONG};
+use super::{Evidence, TOO_LONG, TOO_LONG_KIND};
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::util::fmt::Visible;
 
@@ -13,7 +13,6 @@ pub(in crate::node::redis) const NOT_REDIS: &str = "the answer is not from a Red
 
 /// Formats an error for operators. A server's error keeps its original wording, which operators recognize.
 pub(in crate::node::redis) fn text(error: &RedisError) -> Arc<str> {
-    use ErrorKind::{Parse, UnexpectedReturnType};
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => {
             // An "unknown command" error quotes the arguments, which may include a password or an owner token.
@@ -25,9 +24,17 @@ pub(in crate::node::redis) fn text(error: &RedisError) -> Arc<str> {
         (Some(code), None) => visible(code).into(),
         (None, _) if error.is_connection_dropped() => "connection closed".into(),
         // The `redis` crate's message would quote the response.
-        (None, _) if matches!(error.kind(), Parse | UnexpectedReturnType) => NOT_REDIS.into(),
+        (None, _) if is_unexpected_response(error) => NOT_REDIS.into(),
+        (None, _) if error.kind() == TOO_LONG_KIND => TOO_LONG.into(),
         (None, _) => visible(&error.to_string()).into(),
     }
+}
+
+fn is_unexpected_response(error: &RedisError) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Parse | ErrorKind::UnexpectedReturnType
+    )
 }
 
 const MAX_CHARACTERS: usize = 500;
@@ -91,11 +98,11 @@ pub(in crate::node::redis) fn explain(
         Some(first) if !b"+-:$*_,#!=(%~>|".contains(first) => {
             DownCause::NotRedis.because(NOT_REDIS)
         }
+        _ if is_unexpected_response(error) || error.kind() == TOO_LONG_KIND => {
+            DownCause::NotRedis.because(NOT_REDIS)
+        }
         _ => {
             let reason = text(error);
-            if *reason == *NOT_REDIS || *reason == *TOO_LONG {
-                return DownCause::NotRedis.because(NOT_REDIS);
-            }
             cause(error, &reason).because(without_password(reason, login))
         }
     }

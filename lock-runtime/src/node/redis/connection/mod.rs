@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use redis::{Cmd, Pipeline, PushKind, RedisError, RedisResult, Value};
+use redis::{Cmd, ErrorKind, Pipeline, PushKind, RedisError, RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -44,7 +44,8 @@ pub(super) use transport::{Evidence, NameLookup, Transport};
 /// The future that performs a connection's I/O. It resolves to the reason why the connection closed.
 pub(super) type Driver = Pin<Box<dyn Future<Output = &'static str> + Send>>;
 
-/// The error message for a response that exceeds the size limit.
+/// The error for a response that exceeds the size limit. Nothing else on a connection fails with this kind.
+const TOO_LONG_KIND: ErrorKind = ErrorKind::Client;
 const TOO_LONG: &str = "an answer of more than 1 MiB; another program may use this key";
 
 /// Limits on a connection's backlog.
