@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::key::LockKey;
 use crate::node::{Holder, LockOwner};
 use crate::options::LockOptions;
-use crate::quorum::{Quorum, Schedule, Window};
+use crate::quorum::{CatchUpWindow, Quorum, Schedule};
 use crate::telemetry::{CALL_LINES, STUCK_LINES};
 use crate::util::mutex::Locked;
 
@@ -34,7 +34,7 @@ struct Observation {
     first_seen: Instant,
     last_seen: Instant,
     /// For a `cron` job, the window that was current when this holder was first seen.
-    window: Option<Window>,
+    window: Option<CatchUpWindow>,
     /// When the lock expires. Set only if its holder appears to have stopped renewing it.
     expires: Option<Instant>,
 }

@@ -10,7 +10,7 @@ use crate::lease::{Lease, LeaseInner};
 use crate::manager::ManagerInner;
 use crate::node::{Kept, KeptRecord, RecordValidity};
 use crate::options::LockOptions;
-use crate::quorum::Window;
+use crate::quorum::CatchUpWindow;
 use crate::quorum::rules::validity::drift;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{CALL_LINES, CallMetrics};
@@ -209,7 +209,7 @@ impl Call<'_> {
     }
 
     /// Returns the catch-up window of the most recent due time, and whether that window is open.
-    fn window(&self) -> Result<(Window, bool), LockError> {
+    fn window(&self) -> Result<(CatchUpWindow, bool), LockError> {
         let quorum = &self.manager.quorum;
         let key = self.options.first_key();
         if !quorum.lifecycle.admits(self.options.origin) {

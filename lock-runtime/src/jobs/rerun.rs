@@ -8,7 +8,7 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::current;
 use crate::manager::{LockManager, ManagerInner, RERUNS_CHANGED};
-use crate::quorum::Window;
+use crate::quorum::CatchUpWindow;
 use crate::quorum::reruns::{RERUN_TTL, Rerun, Reruns};
 use crate::util::random::random;
 use crate::util::wall_clock::after;
@@ -80,7 +80,11 @@ async fn change(
 /// Keeps `window` open while a rerun request made since its due time is pending, but not beyond the next due time.
 ///
 /// Requests for enclosing jobs count too. `own` is this job's key, given only if `repeat` made the call.
-pub(super) fn extend_window(window: &mut Window, manager: &ManagerInner, own: Option<LockKey>) {
+pub(super) fn extend_window(
+    window: &mut CatchUpWindow,
+    manager: &ManagerInner,
+    own: Option<LockKey>,
+) {
     let enclosing = current::innermost();
     let enclosing = enclosing.iter().flat_map(|lease| lease.chain());
     let keys = enclosing.map(|lease| lease.options.first_key()).chain(own);

@@ -3,14 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use crate::options::{LockOptions, Timetable};
-use crate::quorum::{Schedule, Window};
+use crate::quorum::{CatchUpWindow, Schedule};
 use crate::util::wall_clock::{WallClock, after, span};
 
 /// The minimum time that an `every` job with a long period gets to succeed before it is reported as overdue. For an
 /// `every` job with no known success, it is the maximum instead.
 const OVERDUE_MARGIN: Duration = Duration::from_secs(3600);
 
-impl Window {
+impl CatchUpWindow {
     pub(crate) fn is_open(&self, now: SystemTime) -> bool {
         (self.due..self.closes).contains(&now)
     }
@@ -19,25 +19,25 @@ impl Window {
 impl Timetable {
     /// Returns the window of the latest due time at or before `time`, even if that window has closed. Returns `None` if
     /// `time` is outside the calendar's range.
-    pub(crate) fn at(&self, time: SystemTime) -> Option<Window> {
+    pub(crate) fn at(&self, time: SystemTime) -> Option<CatchUpWindow> {
         self.window(self.calendar.last(time)?)
     }
 
     /// Returns the window of the first due time after `time`.
-    pub(crate) fn after(&self, time: SystemTime) -> Option<Window> {
+    pub(crate) fn after(&self, time: SystemTime) -> Option<CatchUpWindow> {
         self.window(self.calendar.next(time)?)
     }
 
     /// Returns the window that is open at `now`, or else the next one.
-    pub(crate) fn upcoming(&self, now: SystemTime) -> Option<Window> {
+    pub(crate) fn upcoming(&self, now: SystemTime) -> Option<CatchUpWindow> {
         self.at(now)
             .filter(|window| window.is_open(now))
             .or_else(|| self.after(now))
     }
 
-    fn window(&self, due: SystemTime) -> Option<Window> {
+    fn window(&self, due: SystemTime) -> Option<CatchUpWindow> {
         let next = self.calendar.next(due)?;
-        Some(Window {
+        Some(CatchUpWindow {
             due,
             closes: after(due, self.catch_up.min(span(due, next))),
             next,

@@ -1,4 +1,4 @@
-//! Limits the number of concurrent renewals to the size of the [window]. Other due leases wait here, ordered by
+//! Limits the number of concurrent renewals to [`max_in_flight`]. Other due leases wait here, ordered by
 //! urgency.
 
 use std::collections::BTreeMap;
@@ -6,13 +6,13 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use super::LeaseInner;
-use crate::quorum::{Quorum, window};
+use crate::quorum::{Quorum, max_in_flight};
 
 #[derive(Default)]
 pub(super) struct RenewalPacing {
     /// The waiting leases, keyed by urgency and ticket, each with the time after which its renewal counts as late.
     waiting: BTreeMap<(Instant, u64), (Weak<LeaseInner>, Instant)>,
-    /// The number of window slots that running renewals occupy. See [`weight`].
+    /// The number of slots that running renewals occupy. See [`weight`].
     used_slots: usize,
     /// Whether the most recent renewal failed. If so, late renewals are attributed to an outage rather than to
     /// overload.
@@ -31,7 +31,7 @@ impl RenewalPacing {
             .insert((urgency, lease.ticket), (Arc::downgrade(lease), late));
     }
 
-    /// Takes the most urgent lease if the window has room, and updates the overload flag. Call
+    /// Takes the most urgent lease if a slot is free, and updates the overload flag. Call
     /// [`finished`](Self::finished) after its renewal.
     pub(super) fn next(&mut self, now: Instant) -> Option<Arc<LeaseInner>> {
         while let Some(first) = self.waiting.first_entry() {
@@ -39,7 +39,7 @@ impl RenewalPacing {
                 first.remove();
                 continue;
             };
-            if self.used_slots >= window(lease.quorum.node_timeout) {
+            if self.used_slots >= max_in_flight(lease.quorum.node_timeout) {
                 return None;
             }
             let (_, late) = first.remove();
@@ -52,9 +52,9 @@ impl RenewalPacing {
     }
 
     /// Whether the renewal that has just been taken may wait for admission. Such renewals occupy at most half of the
-    /// window, so that they never block an urgent one.
+    /// slots, so that they never block an urgent one.
     pub(super) fn may_wait(&self, lease: &LeaseInner) -> bool {
-        self.used_slots <= window(lease.quorum.node_timeout) / 2
+        self.used_slots <= max_in_flight(lease.quorum.node_timeout) / 2
     }
 
     pub(super) fn finished(&mut self, lease: &LeaseInner, has_failed: bool) {
@@ -78,7 +78,7 @@ impl Drop for RenewalPacing {
     }
 }
 
-/// Returns how many slots of the window a renewal of this lease occupies.
+/// Returns how many slots a renewal of this lease occupies.
 fn weight(lease: &LeaseInner) -> usize {
     lease
         .options

@@ -14,10 +14,10 @@ use crate::key::LockKey;
 /// The maximum number of locks that a manager holds or waits for.
 pub(super) const MAX_LOCKS: usize = 500_000;
 
-/// Returns how many renewals, and separately how many releases, may be in flight to one node. The window is sized for a
-/// node that executes 4,000 requests per second, within fixed bounds. Without a window, a burst would make healthy
+/// Returns how many renewals, and separately how many releases, may be in flight to one node. The limit is sized for a
+/// node that executes 4,000 requests per second, within fixed bounds. Without it, a burst would make healthy
 /// nodes time out.
-pub(crate) fn window(node_timeout: Duration) -> usize {
+pub(crate) fn max_in_flight(node_timeout: Duration) -> usize {
     let requests = usize::try_from(node_timeout.as_millis() * 4);
     requests.unwrap_or(usize::MAX).clamp(128, 2_048)
 }

@@ -17,7 +17,7 @@ use crate::lease::LeaseInner;
 use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, Kept};
 use crate::options::LockOptions;
-use crate::quorum::{NotAcquired, Schedule, Window};
+use crate::quorum::{CatchUpWindow, NotAcquired, Schedule};
 use crate::util::fmt::Utc;
 use crate::util::time::Backoff;
 use crate::util::wall_clock::{after, span};
@@ -357,7 +357,7 @@ impl Plan {
 fn head_start(report: &JobReport, from: SystemTime) -> Duration {
     let window = report.options.timetable().and_then(|it| it.at(from));
     let open = window.filter(|window| window.is_open(from));
-    open.map_or(TAKEOVER_TIME, |Window { closes, .. }| {
+    open.map_or(TAKEOVER_TIME, |CatchUpWindow { closes, .. }| {
         TAKEOVER_TIME.min(span(from, closes) / 2)
     })
 }

@@ -14,7 +14,7 @@ use crate::error::{Listed, NodeVote};
 use crate::lease::renewer::schedule_renewal;
 use crate::quorum::expiry::End;
 use crate::quorum::rules::validity;
-use crate::quorum::{RenewalRound, Renewed, window};
+use crate::quorum::{RenewalRound, Renewed, max_in_flight};
 use crate::telemetry::{CALL_LINES, Loss, RenewalOutcome, report};
 use crate::util::opaque::Opaque;
 
@@ -105,10 +105,10 @@ impl LeaseInner {
         }
     }
 
-    /// Returns how many of this lease's locks may be renewed concurrently. The limit leaves half of the [`window`] of
-    /// concurrent renewals to other leases.
+    /// Returns how many of this lease's locks may be renewed concurrently. The limit leaves half of [`max_in_flight`]
+    /// to other leases.
     pub(in crate::lease) fn max_concurrent_renewals(&self) -> usize {
-        window(self.quorum.node_timeout) / 2
+        max_in_flight(self.quorum.node_timeout) / 2
     }
 
     /// Applies the outcomes of a renewal to the lease, and returns whether all of them were conclusive.

@@ -1,4 +1,4 @@
-//! The requests that wait for a slot in one shard's [`Window`], and the rules by which they start or are rejected.
+//! The requests that wait for a slot in one shard's [`CongestionWindow`], and the rules by which they start or are rejected.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::load::Load;
-use super::window::{MAX_LIMIT, Ticket, Window};
+use super::window::{CongestionWindow, MAX_LIMIT, Ticket};
 use super::{Denied, Priority, Slot};
 use crate::node::Lag;
 
@@ -23,7 +23,7 @@ pub(super) type Caller = oneshot::Sender<Result<Slot, Denied>>;
 
 #[derive(Debug)]
 pub(super) struct Queue {
-    pub(super) window: Window,
+    pub(super) window: CongestionWindow,
     /// The waiting requests, by [`Priority`].
     waiting: [BTreeMap<Position, Waiter>; Priority::ALL.len()],
     last_position: Position,
@@ -46,7 +46,7 @@ struct Waiter {
 impl Queue {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            window: Window::new(now),
+            window: CongestionWindow::new(now),
             waiting: Default::default(),
             last_position: 0,
             admitted_at: now,

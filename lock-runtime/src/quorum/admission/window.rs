@@ -47,7 +47,7 @@ pub(super) struct Ticket {
 }
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct CongestionWindow {
     limit: f64,
     /// The requests in progress, by [`Priority`].
     in_use: [u32; Priority::ALL.len()],
@@ -75,7 +75,7 @@ pub(super) struct Window {
     measured_at: Instant,
 }
 
-impl Window {
+impl CongestionWindow {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             limit: MAX_LIMIT.into(),

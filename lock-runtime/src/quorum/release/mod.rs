@@ -48,7 +48,7 @@ pub(crate) struct Release(Arc<Inbox<ReleaseCollector>>);
 #[derive(Debug)]
 struct ReleaseCollector {
     releasing: Releasing,
-    /// How much this release counts towards windows and limits: 1, plus 1 for each KiB of its record.
+    /// How much this release counts towards the limits: 1, plus 1 for each KiB of its record.
     weight: usize,
     is_in_background: AtomicBool,
     /// Held from when the release is sent until a majority has responded.
@@ -291,7 +291,7 @@ impl Quorum {
         self.lifecycle.grants.count() + self.lifecycle.releases.count() + abandoned
     }
 
-    /// Waits up to `time` for `done`. The timeout restarts as long as the nodes execute at least one window of releases
+    /// Waits up to `time` for `done`. The timeout restarts as long as the nodes execute at least `max_in_flight` releases
     /// in each such interval.
     pub(crate) async fn wait_while_releasing(
         &self,
@@ -303,7 +303,7 @@ impl Quorum {
             let before = self.lifecycle.executed_releases();
             let is_done = timeout(time, &mut done).await.is_ok();
             let answered = self.lifecycle.executed_releases().wrapping_sub(before);
-            if is_done || answered < super::window(self.node_timeout) {
+            if is_done || answered < super::max_in_flight(self.node_timeout) {
                 return;
             }
         }

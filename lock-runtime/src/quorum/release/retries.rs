@@ -1,8 +1,8 @@
 //! Retries a failed release until its nodes confirm it, for at most one TTL, after which the lock has expired anyway. A
 //! release that stores a record is retried for longer.
 //!
-//! One task per node sends one [window](crate::quorum::window) at a time, so a node that is down costs little even if
-//! many releases are queued for it. While admission control limits the requests, it starts with a small window, which
+//! One task per node sends a batch of up to [`max_in_flight`] at a time, so a node that is down costs little even if
+//! many releases are queued for it. While admission control limits the requests, it starts with a small batch, which
 //! doubles as long as the node confirms all of it. Results go first. Jobs' records are never limited, and neither is one
 //! copy of an unconfirmed result whose lock is close to expiry.
 
@@ -19,14 +19,14 @@ use super::{ReleaseCollector, is_confirmed};
 use crate::node::{Answer, Lag, NodeError, ReplyTo};
 use crate::quorum::capacity::MAX_LOCKS;
 use crate::quorum::replies::Inbox;
-use crate::quorum::{Quorum, window};
+use crate::quorum::{Quorum, max_in_flight};
 use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
 
 /// The maximum number of retried releases that only deliver a record, because their lock is already released.
 const MAX_RECORDS: usize = 1 << 10;
 
-/// The first window for limited releases, if the servers are timing out.
+/// The first batch for limited releases, if the servers are timing out.
 const MIN_LIMIT: usize = 2;
 
 /// The minimum and maximum backoff between retries.
@@ -233,7 +233,7 @@ impl Task {
             sleep(backoff.next()).await;
             let now = self.quorum.runtime.now();
             self.queue().locked().remove_expired(now);
-            while self.send_window().await {
+            while self.send_batch().await {
                 backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
             }
             let mut queue = self.quorum.retries.nodes[self.node].locked();
@@ -244,8 +244,8 @@ impl Task {
         }
     }
 
-    /// Sends one window of releases, and requeues those that fail. Returns whether the node confirmed any.
-    async fn send_window(&mut self) -> bool {
+    /// Sends one batch of releases, and requeues those that fail. Returns whether the node confirmed any.
+    async fn send_batch(&mut self) -> bool {
         self.exempt_urgent_results();
         let mut sent = self.send_from(|queue| queue.unlimited.pop_front(), usize::MAX);
         let results = self.send_from(|queue| queue.results.pop_front(), self.limit);
@@ -282,14 +282,14 @@ impl Task {
         });
     }
 
-    /// Sends up to one window from one of the queues, but stops at `limit` if the servers are timing out.
+    /// Sends up to one batch from one of the queues, but stops at `limit` if the servers are timing out.
     fn send_from(
         &self,
         pop: fn(&mut Queue) -> Option<Arc<Retry>>,
         limit: usize,
     ) -> Vec<(Arc<Retry>, Response)> {
         let mut sent = Vec::new();
-        let mut room = window(self.quorum.node_timeout);
+        let mut room = max_in_flight(self.quorum.node_timeout);
         let now = self.quorum.runtime.now();
         while room > 0 {
             let Some(retry) = pop(&mut self.queue().locked()) else {

@@ -36,12 +36,12 @@ pub(crate) enum Schedule {
     Every(Duration),
     Tick(Tick),
     /// A cron job, which uses its due time as the tick.
-    Cron(Window),
+    Cron(CatchUpWindow),
 }
 
 /// The interval in which the run for one due time may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Window {
+pub(crate) struct CatchUpWindow {
     pub(crate) due: SystemTime,
     /// The end of `catch_up`, or the next due time if that is earlier. A rerun request can extend it up to `next`.
     pub(crate) closes: SystemTime,
@@ -50,7 +50,7 @@ pub(crate) struct Window {
     pub(crate) after_next: SystemTime,
 }
 
-impl Window {
+impl CatchUpWindow {
     /// The shorter of the next two intervals, so that a gap such as a weekend does not count.
     pub(crate) fn period(&self) -> Duration {
         span(self.due, self.next).min(span(self.next, self.after_next))

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::Marks;
 use crate::key::LockKey;
 use crate::node::{Action, NodeCommand, Ownership, ReplyTo};
-use crate::quorum::{Origin, Quorum, window};
+use crate::quorum::{Origin, Quorum, max_in_flight};
 use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
 
@@ -180,7 +180,7 @@ async fn retry_withdrawals(quorum: Weak<Quorum>, node: usize, _task: Arc<()>) {
                 return;
             }
             let batch_size = if is_responding {
-                window(quorum.node_timeout)
+                max_in_flight(quorum.node_timeout)
             } else {
                 1
             };
