@@ -97,7 +97,7 @@ impl Acquisition for Locks<'_> {
         } else {
             self.acquire_all(strategy, is_at_once, is_last).await
         };
-        if !acquirer.quorum.lifecycle.admits(options.origin) {
+        if !acquirer.quorum.lifecycle.accepts(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
         }
         let mut error = match grants {

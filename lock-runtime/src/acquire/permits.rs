@@ -73,7 +73,7 @@ impl WaitingCaller<'_> {
         )
         .await
         {
-            Either::Right((held, _)) if quorum.lifecycle.admits(origin) => held,
+            Either::Right((held, _)) if quorum.lifecycle.accepts(origin) => held,
             _ => Err(LockError::shutting_down(&key).into()),
         }
     }

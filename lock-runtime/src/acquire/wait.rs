@@ -89,7 +89,7 @@ async fn wait_before_retry(
         (Either::Left(_), ())
     );
     watch.expects_contention = was_released || is_crowded;
-    if !lifecycle.admits(origin) {
+    if !lifecycle.accepts(origin) {
         return Err(LockError::shutting_down(&caller.options.first_key()));
     }
     Ok(())

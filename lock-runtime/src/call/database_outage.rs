@@ -66,7 +66,7 @@ impl PoolMonitor {
     ) -> Result<(), LockError> {
         let quorum = &self.manager.quorum;
         let key = options.first_key();
-        let _admitted = quorum.admit(&options.keys)?;
+        let _reserved = quorum.reserve_capacity(&options.keys)?;
         let began = quorum.runtime.now();
         loop {
             let requested = quorum.runtime.now();

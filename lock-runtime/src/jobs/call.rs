@@ -39,7 +39,7 @@ pub(crate) async fn acquire(
 ) -> Result<Lease, NotAcquired> {
     let reports = Reports::current();
     let mut options = match &reports {
-        Some(reports) => reports.admit(checked)?,
+        Some(reports) => reports.check_job(checked)?,
         None => checked?,
     };
     let inner_call = begin_inside_job(manager, &mut options);
@@ -212,7 +212,7 @@ impl Call<'_> {
     fn window(&self) -> Result<(CatchUpWindow, bool), LockError> {
         let quorum = &self.manager.quorum;
         let key = self.options.first_key();
-        if !quorum.lifecycle.admits(self.options.origin) {
+        if !quorum.lifecycle.accepts(self.options.origin) {
             return Err(LockError::shutting_down(&key));
         }
         let now = quorum.wall_clock.now();

@@ -44,10 +44,10 @@ impl RenewalPacing {
             }
             let (_, late) = first.remove();
             self.used_slots += weight(&lease);
-            self.set_overloaded((late < now && !self.has_failed).then_some(&lease.quorum));
+            self.set_late((late < now && !self.has_failed).then_some(&lease.quorum));
             return Some(lease);
         }
-        self.set_overloaded(None);
+        self.set_late(None);
         None
     }
 
@@ -62,7 +62,7 @@ impl RenewalPacing {
         self.has_failed = has_failed;
     }
 
-    fn set_overloaded(&mut self, quorum: Option<&Arc<Quorum>>) {
+    fn set_late(&mut self, quorum: Option<&Arc<Quorum>>) {
         if let Some(quorum) = quorum {
             quorum.capacity.set_renewals_are_late(true);
             self.overloaded = Some(Arc::downgrade(quorum));
@@ -74,7 +74,7 @@ impl RenewalPacing {
 
 impl Drop for RenewalPacing {
     fn drop(&mut self) {
-        self.set_overloaded(None);
+        self.set_late(None);
     }
 }
 

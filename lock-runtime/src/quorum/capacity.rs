@@ -75,12 +75,12 @@ impl Capacity {
 
 /// A guard that counts a waiting call's locks towards [`MAX_LOCKS`] until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Admitted<'a> {
+pub(crate) struct ReservedCapacity<'a> {
     capacity: &'a Capacity,
     locks: usize,
 }
 
-impl Drop for Admitted<'_> {
+impl Drop for ReservedCapacity<'_> {
     fn drop(&mut self) {
         self.capacity
             .awaited
@@ -89,13 +89,16 @@ impl Drop for Admitted<'_> {
 }
 
 impl Quorum {
-    /// Admits a new call for these keys, unless that would exceed [`MAX_LOCKS`]. During an attempt, a lock counts
+    /// Reserves room for a new call's keys, unless that would exceed [`MAX_LOCKS`]. During an attempt, a lock counts
     /// twice: as an awaited lock and as a grant.
-    pub(crate) fn admit(&self, keys: &[LockKey]) -> Result<Admitted<'_>, LockError> {
+    pub(crate) fn reserve_capacity(
+        &self,
+        keys: &[LockKey],
+    ) -> Result<ReservedCapacity<'_>, LockError> {
         let capacity = &self.capacity;
         let locks = keys.len();
         let awaited = capacity.awaited.fetch_add(locks, Ordering::Relaxed) + locks;
-        let admitted = Admitted { capacity, locks };
+        let reserved = ReservedCapacity { capacity, locks };
         match keys.first() {
             Some(key) if awaited + self.lifecycle.grants.count() > MAX_LOCKS => {
                 let reason = format!(
@@ -103,7 +106,7 @@ impl Quorum {
                 );
                 Err(LockError::overloaded(key, reason))
             }
-            _ => Ok(admitted),
+            _ => Ok(reserved),
         }
     }
 }

@@ -68,7 +68,7 @@ impl Lifecycle {
     }
 
     /// Whether a call from `origin` may acquire a lock now.
-    pub(crate) fn admits(&self, origin: Origin) -> bool {
+    pub(crate) fn accepts(&self, origin: Origin) -> bool {
         match origin {
             Origin::New => self.is_open(),
             Origin::Running => !self.is_stopped(),
@@ -77,7 +77,7 @@ impl Lifecycle {
 
     /// Waits until calls from `origin` may no longer acquire a lock.
     pub(crate) async fn wait_until_closed(&self, origin: Origin) {
-        wait_until(&self.changed, || !self.admits(origin)).await;
+        wait_until(&self.changed, || !self.accepts(origin)).await;
     }
 }
 

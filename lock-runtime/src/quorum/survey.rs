@@ -42,7 +42,7 @@ impl Quorum {
         strategy: Strategy,
     ) -> Result<Vacancies, LockError> {
         let bytes = keys.iter().map(|key| key.len() + BYTES_PER_KEY).sum();
-        let room = self.pacing.reserve_bytes(request.origin, bytes).await;
+        let room = self.read_budget.reserve_bytes(request.origin, bytes).await;
         let _room = room.ok_or_else(|| LockError::shutting_down(&request.key))?;
         let slot = self.begin_attempt(request).await?;
         let deadline = self.deadline();

@@ -187,7 +187,7 @@ impl Reports {
     }
 
     /// Rejects a job that uses `tick` or has invalid settings. Any error other than an invalid key also ends `repeat`.
-    pub(in crate::jobs) fn admit(
+    pub(in crate::jobs) fn check_job(
         &self,
         checked: Result<LockOptions, LockError>,
     ) -> Result<LockOptions, LockError> {

@@ -137,8 +137,8 @@ async fn lead(round: &Round, until: Instant) -> Decision {
     let lifecycle = &round.grant.quorum.lifecycle;
     for retry in 0..MAX_LEADER_RETRIES {
         match round.decide().await {
-            Decision::Split if Instant::now() < until && lifecycle.admits(round.request.origin) => {
-            }
+            Decision::Split
+                if Instant::now() < until && lifecycle.accepts(round.request.origin) => {}
             decision => return decision,
         }
         sleep(backoff(retry)).await;

@@ -43,7 +43,7 @@ impl Round {
             grant.owner.result_limit.get_or_init(|| Arc::clone(limit));
         }
         // Check only after the grant has been counted, or a concurrent shutdown could miss it.
-        if !quorum.lifecycle.admits(request.origin) {
+        if !quorum.lifecycle.accepts(request.origin) {
             return Err(LockError::shutting_down(key));
         }
         Ok(Self {

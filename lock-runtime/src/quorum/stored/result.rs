@@ -50,7 +50,7 @@ impl Quorum {
         let mut large = 0;
         loop {
             request.result_limit = Some(ResultLimit::new(ResultLimit::SMALL_BYTES.max(large)));
-            let bytes = self.pacing.reserve_bytes(request.origin, large).await;
+            let bytes = self.read_budget.reserve_bytes(request.origin, large).await;
             let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&request.key))?;
             let slot = self.begin_attempt(&request).await?;
             request.has_priority = true;
@@ -270,7 +270,7 @@ impl Storing {
 
     async fn propose_again(&mut self) -> Option<KeptResult> {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
-        while self.quorum.lifecycle.admits(self.request.origin) {
+        while self.quorum.lifecycle.accepts(self.request.origin) {
             if let Ok(chosen) | Err(NotAcquired::Done(Kept::Result(chosen))) = self.propose().await
             {
                 return Some(chosen);

@@ -188,7 +188,11 @@ async fn no_new_lock_is_taken_while_renewals_are_late() {
 async fn a_call_beyond_the_limit_is_refused_at_once() {
     let ([_], locks) = manager();
     let keys = vec![LockKey::from("waiting"); MAX_LOCKS - 2];
-    let _waiting = locks.inner.quorum.admit(&keys).expect("there is room");
+    let _waiting = locks
+        .inner
+        .quorum
+        .reserve_capacity(&keys)
+        .expect("there is room");
     let mut leases = hold(&locks, 2, SECOND).await;
     let request = || locks.lock("new").ttl(TTL).wait_forever().acquire();
     let error = request().await.expect_err("too many");

@@ -12,12 +12,12 @@ const MAX_BYTES: u32 = 256 * 1024;
 /// Limits large reads, which could otherwise saturate the connections and make healthy nodes time out. Running
 /// functions have their own budget, so they never queue behind new calls.
 #[derive(Debug)]
-pub(super) struct Pacing {
+pub(super) struct ReadBudget {
     new: Semaphore,
     running: Semaphore,
 }
 
-impl Default for Pacing {
+impl Default for ReadBudget {
     fn default() -> Self {
         Self {
             new: Semaphore::new(MAX_BYTES as usize),
@@ -26,7 +26,7 @@ impl Default for Pacing {
     }
 }
 
-impl Pacing {
+impl ReadBudget {
     /// Waits for capacity to read a stored result or make a survey (`survey.rs`) of this size. Returns `None` if the
     /// manager has stopped.
     pub(super) async fn reserve_bytes(
