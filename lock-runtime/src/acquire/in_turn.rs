@@ -75,14 +75,14 @@ impl WaitingCaller<'_> {
                 self.until = later.map_or(Until::Forever, Until::Deadline);
             }
             let until = Until::FirstAttempt;
-            match (Self { until, ..self }).acquire(attempts).await {
+            match (Self { until, ..self }).queue_and_retry(attempts).await {
                 Err(NotAcquired::Refused(error))
                     if self.until != Until::FirstAttempt
                         && (error.is_busy() || error.is_outage()) => {}
                 acquired => break (acquired?, slot),
             }
             drop(slot);
-            let grants = self.acquire(attempts).await?;
+            let grants = self.queue_and_retry(attempts).await?;
             // Nothing renews the lock during this wait, so use at most a third of its TTL.
             let limit = MAX_WAIT_WITH_LOCK.min(self.options.ttl / 3);
             if let Ok(slot) = timeout(limit, shared.gate().wait(true)).await {

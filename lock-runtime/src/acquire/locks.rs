@@ -6,7 +6,7 @@
 //! 2. **Choose how to request several keys.** The first attempt requests them in parallel, unless one is known to be
 //!    contended or the servers are overloaded. Otherwise they are requested in order. If one key fails, the others are
 //!    released.
-//! 3. **Send the requests.** [`Quorum::acquire`](crate::quorum::Quorum::acquire) resolves split votes, and retries a
+//! 3. **Send the requests.** [`Quorum::attempt`](crate::quorum::Quorum::attempt) resolves split votes, and retries a
 //!    round once after a connection reset or a stall of this process.
 //! 4. **Handle a failure.** The call ends if the work is already done or the error is specific to this request. For a
 //!    busy lock, the attempt looks up when the holder's lease expires. If it contacted all nodes at once, it shares the
@@ -256,7 +256,7 @@ impl<'a> Locks<'a> {
         self.caller
             .acquirer
             .quorum
-            .acquire(&request, strategy)
+            .attempt(&request, strategy)
             .await
     }
 

@@ -250,7 +250,7 @@ impl Search<'_> {
                 self.turn
                     .take_if(|_| self.may_leave_queue && self.set.has_plenty());
                 request.permit = Some(self.keys.key(permit.index()));
-                let error = match quorum.acquire(&request, self.strategy).await {
+                let error = match quorum.attempt(&request, self.strategy).await {
                     Ok(grant) => return Ok((self.set.hold(permit), grant)),
                     Err(error) => error.into_error(&key),
                 };

@@ -78,7 +78,10 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             let around = jobs::call::acquire_around(&manager, options, &metrics, attempts);
             break 'call Box::pin(around).await;
         }
-        manager.acquirer.acquire(options, &metrics, attempts).await
+        manager
+            .acquirer
+            .acquire_lease(options, &metrics, attempts)
+            .await
     };
     log_acquisition(request.options.name, &lease, wait.attempts);
     lease

@@ -90,7 +90,10 @@ pub(crate) async fn acquire_around(
 ) -> Result<Lease, NotAcquired> {
     let name = options.name;
     let inner_call = begin_inside_job(manager, &mut options);
-    let acquired = manager.acquirer.acquire(options, metrics, attempts).await;
+    let acquired = manager
+        .acquirer
+        .acquire_lease(options, metrics, attempts)
+        .await;
     report_to_outer_jobs(inner_call, name, &acquired);
     acquired
 }
@@ -149,7 +152,9 @@ impl Call<'_> {
             return Err(self.not_due(due_in));
         }
         let options = self.options.clone();
-        acquirer.acquire(options, self.metrics, self.attempts).await
+        acquirer
+            .acquire_lease(options, self.metrics, self.attempts)
+            .await
     }
 
     /// Acquires the lock for the most recent due time, if its catch-up window is open. Each wait ends when the window

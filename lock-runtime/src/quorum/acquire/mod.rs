@@ -1,6 +1,6 @@
 //! Acquires one lock on a majority of the nodes.
 //!
-//! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::acquire`], wrap it to
+//! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::attempt`], wrap it to
 //! handle contention, startup and overload.
 
 mod contention;
@@ -81,7 +81,7 @@ impl Quorum {
     }
 
     /// Makes one attempt to get a lock, which can need several rounds.
-    pub(crate) async fn acquire(
+    pub(crate) async fn attempt(
         self: &Arc<Self>,
         request: &AcquireRequest,
         strategy: Strategy,
@@ -141,7 +141,7 @@ impl Quorum {
             has_priority: true,
             ..AcquireRequest::new(key, TTL.min(max_ttl))
         };
-        let acquired = self.acquire(&request, Strategy::AllAtOnce).await;
+        let acquired = self.attempt(&request, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {
             LockError::NoQuorum {
                 reason,

@@ -56,12 +56,12 @@ impl Round {
 
     /// Requests the lock from the chosen nodes that have not granted it.
     pub(in crate::quorum) fn ask(&self, chosen: impl Fn(usize) -> bool) {
-        self.acquire(self.request.lookup, |node, reply| {
+        self.send_acquire(self.request.lookup, |node, reply| {
             chosen(node) && !matches!(reply, Some(Ok(Answer::Granted { .. })))
         });
     }
 
-    pub(in crate::quorum) fn acquire(
+    pub(in crate::quorum) fn send_acquire(
         &self,
         lookup: Option<Lookup>,
         chosen: impl Fn(usize, &Reply) -> bool,
@@ -224,7 +224,7 @@ impl Round {
     pub(in crate::quorum) fn begin_again(&mut self, lookup: Lookup) {
         self.replies = inbox(&self.grant.quorum);
         self.may_have_earlier_grant.store(true, Ordering::Relaxed);
-        self.acquire(Some(lookup), |_, _| true);
+        self.send_acquire(Some(lookup), |_, _| true);
     }
 
     /// Whether this node reported the work as done.

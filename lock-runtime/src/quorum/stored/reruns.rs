@@ -105,7 +105,7 @@ impl Quorum {
         };
         let mut attempts = 1..MAX_LOCK_ATTEMPTS;
         loop {
-            match self.acquire(&request, Strategy::AllAtOnce).await {
+            match self.attempt(&request, Strategy::AllAtOnce).await {
                 Err(NotAcquired::Refused(error))
                     if error.is_busy() && attempts.next().is_some() => {}
                 Err(NotAcquired::Refused(LockError::NoQuorum { votes, .. })) => {

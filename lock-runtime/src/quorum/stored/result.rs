@@ -289,7 +289,7 @@ impl Storing {
         let KeptResult { content, left, .. } = &self.first.result;
         let grant = self
             .quorum
-            .acquire(&self.request, Strategy::AllAtOnce)
+            .attempt(&self.request, Strategy::AllAtOnce)
             .await?;
         let mut written = grant.settle().await?.write_own(Arc::clone(content), *left);
         Ok(written.confirmed().await?)

@@ -137,7 +137,7 @@ fn plain_lock(key: &LockKey) -> AcquireRequest {
 async fn a_slow_node_is_released_too() {
     let (nodes, quorum) = three();
     let request = plain_lock(&"k".into());
-    let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
+    let mut acquiring = std::pin::pin!(quorum.attempt(&request, Strategy::AllAtOnce));
     assert!(futures_util::poll!(&mut acquiring).is_pending());
     for node in &nodes[..2] {
         node.answer(Answer::granted(0));
@@ -154,7 +154,7 @@ async fn an_attempt_that_is_dropped_releases_all_nodes() {
     let (nodes, quorum) = three();
     {
         let request = plain_lock(&"k".into());
-        let mut acquiring = std::pin::pin!(quorum.acquire(&request, Strategy::AllAtOnce));
+        let mut acquiring = std::pin::pin!(quorum.attempt(&request, Strategy::AllAtOnce));
         assert!(futures_util::poll!(&mut acquiring).is_pending());
         nodes[0].answer(Answer::granted(0));
         nodes[1].answer(rival());

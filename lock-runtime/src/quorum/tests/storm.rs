@@ -121,7 +121,7 @@ async fn storm(nodes: usize, clients: usize, rounds: usize, with_crash: bool) ->
         let key = LockKey::from(name);
         let asked = clients.iter().map(async |client| {
             client
-                .acquire(&plain_lock(&key), Strategy::AllAtOnce)
+                .attempt(&plain_lock(&key), Strategy::AllAtOnce)
                 .await
                 .ok()
         });
@@ -162,7 +162,7 @@ async fn an_attempt_ends_in_time_even_if_a_node_is_silent_and_another_has_a_stal
             let client = client(&nodes, Some(silent));
             let asked = Instant::now();
             let taken = client
-                .acquire(&plain_lock(&key.into()), Strategy::AllAtOnce)
+                .attempt(&plain_lock(&key.into()), Strategy::AllAtOnce)
                 .await;
             let error = taken.expect_err("too few nodes are free");
             let error = error.into_error(&"k".into());

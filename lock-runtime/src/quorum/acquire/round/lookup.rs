@@ -69,7 +69,7 @@ impl Round {
         if !self.read(may_settle) {
             return decision;
         }
-        self.acquire(
+        self.send_acquire(
             Some(Lookup::Result(ResultLookup::IgnoreResult)),
             |_, reply| matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full))),
         );

@@ -92,7 +92,7 @@ async fn a_clearing_outlives_an_older_result_with_a_longer_life() {
     advance(2 * HOUR).await;
     let caller = quorum(&[&n1, &n2, &unavailable(), &n4, &n5]);
     caller
-        .acquire(&request(), Strategy::AllAtOnce)
+        .attempt(&request(), Strategy::AllAtOnce)
         .await
         .expect("the function runs again");
 }

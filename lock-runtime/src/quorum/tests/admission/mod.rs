@@ -381,7 +381,10 @@ async fn only_a_rejected_call_continues_without_redis() {
         let mut options = world.locks.lock(key).ttl(TTL).options;
         options.redis_is_optional = true;
         let metrics = inner.meters.of("test");
-        let lease = inner.acquirer.acquire(options, &metrics, &mut 0).await;
+        let lease = inner
+            .acquirer
+            .acquire_lease(options, &metrics, &mut 0)
+            .await;
         lease.expect("it needs no node").inner().was_granted()
     };
     let _load = world.overload().await;
@@ -402,7 +405,7 @@ async fn only_a_rejected_call_continues_without_redis() {
             let metrics = inner.meters.of("test");
             inner
                 .acquirer
-                .acquire(options, &metrics, &mut 0)
+                .acquire_lease(options, &metrics, &mut 0)
                 .await
                 .is_ok()
         };
