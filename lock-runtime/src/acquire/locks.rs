@@ -23,7 +23,7 @@ use super::{Grants, WaitingCaller};
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
 use crate::local_queue::{NextTurn, Turn, handover};
-use crate::node::Remaining;
+use crate::node::{Kept, Remaining};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, longest_attempt};
 use crate::util::atomic;
 
@@ -103,16 +103,7 @@ impl Acquisition for Locks<'_> {
         let mut error = match grants {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
-                if is_at_once {
-                    // Make later calls with this key acquire in order, so that they stop at the stored result without
-                    // locking the remaining keys.
-                    acquirer
-                        .busy_keys
-                        .add(&options.first_key(), acquirer.quorum.runtime.now());
-                }
-                for turn in &self.turns {
-                    turn.record_done(options.lookup_at(turn.key()), &record);
-                }
+                self.share_done(&record, is_at_once);
                 return Err(NotAcquired::Done(record));
             }
             // These errors are specific to this request, so they are not shared with the queued callers.
@@ -315,6 +306,22 @@ impl<'a> Locks<'a> {
             None => watching.await,
         }
         *retry_after = watch.left().unwrap_or(*retry_after);
+    }
+
+    /// Passes a last-run record or stored result on to the callers in the local queue.
+    fn share_done(&self, record: &Kept, was_at_once: bool) {
+        let WaitingCaller {
+            acquirer, options, ..
+        } = self.caller;
+        if was_at_once {
+            // Make later calls with this key acquire in order, so that they stop at the stored result without locking
+            // the remaining keys.
+            let now = acquirer.quorum.runtime.now();
+            acquirer.busy_keys.add(&options.first_key(), now);
+        }
+        for turn in &self.turns {
+            turn.record_done(options.lookup_at(turn.key()), record);
+        }
     }
 }
 

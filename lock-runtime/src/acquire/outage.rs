@@ -64,6 +64,17 @@ async fn probe(state: Arc<Mutex<Option<LastFailure>>>, quorum: Arc<Quorum>) {
     }
 }
 
+/// Reports an outage as a busy lock, for a call with `redis = optional`. Such a call does not need the nodes, so the
+/// error comes from another local call that has the turn and is waiting for them.
+pub(super) fn as_busy(error: LockError, ttl: Duration) -> LockError {
+    match error {
+        LockError::NoQuorum { key, .. } | LockError::Overloaded { key, .. } => {
+            LockError::busy(&key, ttl, Vec::new())
+        }
+        error => error,
+    }
+}
+
 impl WaitingCaller<'_> {
     /// Runs `attempt` unless an outage is already known. If the nodes are unavailable or full, or they or the
     /// manager are overloaded, returns placeholder grants that exist on no node.

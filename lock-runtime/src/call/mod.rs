@@ -156,14 +156,7 @@ impl Guard {
                     return Ok(Begun::Open(open));
                 }
                 Err(NotRun::Error(error)) if error.is_busy() => {
-                    // With `redis = optional`, the lease has only the rest of `wait`. Add the time already spent.
-                    let (whole, left) =
-                        (self.request.options.wait, self.lease().inner().options.wait);
-                    let before = whole
-                        .unwrap_or_default()
-                        .saturating_sub(left.unwrap_or_default());
-                    let elapsed = error.elapsed().saturating_add(before);
-                    NotRun::Error(error.with_elapsed(elapsed))
+                    NotRun::Error(self.add_earlier_wait(error))
                 }
                 Err(not_run) => not_run,
             }
@@ -185,6 +178,15 @@ impl Guard {
         };
         self.report_replay(replayed.as_ref().err());
         replayed.map(Begun::Replayed)
+    }
+
+    /// Adds the wait for the lock to the error for a busy row. With `redis = optional`, the lease has only the rest of
+    /// `wait`.
+    fn add_earlier_wait(&self, busy: LockError) -> LockError {
+        let whole = self.request.options.wait.unwrap_or_default();
+        let left = self.lease().inner().options.wait.unwrap_or_default();
+        let elapsed = busy.elapsed().saturating_add(whole.saturating_sub(left));
+        busy.with_elapsed(elapsed)
     }
 
     /// Runs the body (step 3). This does not release the lock, because the body and the parameters must be dropped
