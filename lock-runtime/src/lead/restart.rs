@@ -171,7 +171,7 @@ impl Restartable for Infallible {
     type Value = Self;
 
     fn into_result(self) -> Result<Self, String> {
-        Ok(self)
+        match self {}
     }
 }
 
