@@ -159,10 +159,10 @@ struct Draft {
 }
 
 /// The definition of an argument.
-struct Argument {
-    name: &'static str,
-    /// An example value for error messages.
-    example: &'static str,
+pub(crate) struct Argument {
+    pub(crate) name: &'static str,
+    /// An example value for error messages and the fuzzer.
+    pub(crate) example: &'static str,
     read: Read,
 }
 
@@ -178,7 +178,7 @@ const fn argument(name: &'static str, example: &'static str, read: Read) -> Argu
 }
 
 /// All arguments. A new one needs an entry here and a field in [`Options`].
-const ARGUMENTS: &[Argument] = &[
+pub(crate) const ARGUMENTS: &[Argument] = &[
     argument("key", "\"order:{id}\"", |draft, value| {
         set(&mut draft.keys, Keys::one(value))
     }),

@@ -1,15 +1,14 @@
 //! Random arguments and items: some are correct, and some have mistakes.
 
-use proc_macro2::{Group, Literal, TokenStream, TokenTree};
+use std::panic::catch_unwind;
 
+use proc_macro2::{Group, Literal, Span, TokenStream, TokenTree};
+
+use crate::args::{ARGUMENTS, Args};
 use crate::random::Random;
 use crate::template;
 
-#[rustfmt::skip]
-const NAMES: &[&str] = &[
-    "key", "key", "keys", "ttl", "ttl", "wait", "on_busy", "on_lost", "extend", "max_hold", "hold_at_least", "lease",
-    "fenced", "manager", "name", "crate", "tll", "r#type", "self",
-];
+const UNKNOWN_NAMES: &[&str] = &["tll", "r#type", "self"];
 
 #[rustfmt::skip]
 const VALUES: &[&str] = &[
@@ -54,7 +53,7 @@ const ITEMS: &[&str] = &[
 /// Returns the text of an argument list. Half of them are correct.
 pub(crate) fn arguments(random: &mut Random) -> String {
     if random.one_in(2) {
-        return "key = \"a:{a.b}\", ttl = \"8s\", on_busy = skip".to_owned();
+        return accepted_arguments(random);
     }
     let mut arguments = Vec::new();
     if random.one_in(2) {
@@ -62,14 +61,59 @@ pub(crate) fn arguments(random: &mut Random) -> String {
         arguments.push("ttl = TTL".to_owned());
     }
     for _ in 0..random.below(5) {
-        let value = match random.below(6) {
-            0 => text_literal(random),
-            1 => template::valid(random).literal,
-            _ => random.pick(VALUES).to_owned(),
-        };
-        arguments.push(format!("{} = {value}", random.pick(NAMES)));
+        arguments.push(argument(random));
     }
     arguments.join(random.pick(&[", ", ", ", ", ", " ", ",, "]))
+}
+
+/// Adds random arguments to a key, and keeps those that the attribute accepts. They are tried in pairs too, because
+/// some require each other.
+fn accepted_arguments(random: &mut Random) -> String {
+    let mut accepted = random
+        .pick(&["key = \"a:{a.b}\"", "keys = [\"a:{id}\", \"b\"]"])
+        .to_owned();
+    for _ in 0..random.below(16) {
+        let added: Vec<_> = (0..=random.below(2)).map(|_| argument(random)).collect();
+        let candidate = format!("{accepted}, {}", added.join(", "));
+        match catch_unwind(|| is_accepted(&candidate)) {
+            Ok(true) => accepted = candidate,
+            Ok(false) => {}
+            // The case then panics too, and reports its input.
+            Err(_) => return candidate,
+        }
+    }
+    accepted
+}
+
+fn is_accepted(arguments: &str) -> bool {
+    let tokens = arguments.parse();
+    tokens.is_ok_and(|tokens| Args::parse(tokens, Span::call_site()).is_ok())
+}
+
+/// Returns an entry of the attribute's own table, with its example or a random value.
+fn argument(random: &mut Random) -> String {
+    let known = &ARGUMENTS[random.below(ARGUMENTS.len())];
+    let name = if random.one_in(20) {
+        random.pick(UNKNOWN_NAMES)
+    } else {
+        known.name
+    };
+    let value = match random.below(10) {
+        0 => text_literal(random),
+        1 => template::valid(random).literal,
+        2 => mistyped(random, known.example),
+        3 | 4 => random.pick(VALUES).to_owned(),
+        _ => known.example.to_owned(),
+    };
+    format!("{name} = {value}")
+}
+
+/// Replaces one character, which reaches deeper into the parsers of schedules and durations than random text does.
+fn mistyped(random: &mut Random, example: &str) -> String {
+    let mut parts: Vec<_> = example.chars().map(String::from).collect();
+    let position = random.below(parts.len());
+    parts[position] = random.text("0179*/-,?#@LWé dhms", 4);
+    parts.concat()
 }
 
 /// Returns a string literal with random text.
