@@ -17,6 +17,9 @@ use tokio::time::{sleep, timeout};
 /// The limit on the process's peak resident memory, in runs with up to 100,000 calls.
 const MAX_MEMORY_MIB: usize = 250;
 
+/// The same limit with `--pause`, during which failed renewals need more memory.
+const MAX_MEMORY_WITH_PAUSE_MIB: usize = 320;
+
 /// A manager's limit on held locks plus waiting calls, as documented in `docs/errors.md`.
 const MAX_CALLS: usize = 500_000;
 
@@ -91,6 +94,11 @@ pub(crate) async fn hold(options: Options) -> Outcome {
     let left = report.left;
     let mib = peak_mib();
     let calls = options.locks + options.waiting;
+    let max_mib = if options.pause.is_zero() {
+        MAX_MEMORY_MIB
+    } else {
+        MAX_MEMORY_WITH_PAUSE_MIB
+    };
     let checks = [
         (
             usize::try_from(held) == Ok(options.locks),
@@ -103,7 +111,7 @@ pub(crate) async fn hold(options: Options) -> Outcome {
             "the limit is not the documented one",
         ),
         (
-            calls > 100_000 || mib < MAX_MEMORY_MIB,
+            calls > 100_000 || mib < max_mib,
             "too much memory was used",
         ),
     ];

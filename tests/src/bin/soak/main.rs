@@ -46,7 +46,8 @@ With --held, it holds N locks at once for two TTLs (default 30 seconds), and the
 five servers are paused meanwhile. With --waiting, more calls wait for these locks. The last line is
     held=N refused=N lost=N left=N leaked_keys=N peak_mib=N shutdown_ms=N
 
-The exit status is 1 if a lock was not acquired, was lost or is left, or if up to 100000 calls need 250 MiB.";
+The exit status is 1 if a lock was not acquired, was lost or is left, or if up to 100000 calls need 250 MiB
+(320 MiB with --pause).";
 
 const NODES: usize = 5;
 
