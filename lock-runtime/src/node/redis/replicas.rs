@@ -1,8 +1,9 @@
 //! Waits until Redis replicas have confirmed the writes made over a connection.
 //!
-//! `WAIT` blocks its connection, so only one runs at a time. It covers all writes that completed before it was sent, so
-//! callers that arrive in the meantime share the next `WAIT`. Its timeout is a third of `node_timeout`, so that the
-//! requests queued behind it still complete in time if the replicas are unresponsive.
+//! `WAIT` blocks its connection, so the next one is sent only when the last has ended or its caller has timed out. It
+//! covers all writes that completed before it was sent, so callers that arrive in the meantime share the next `WAIT`. Its
+//! timeout is a third of `node_timeout`, so that the requests queued behind it still complete in time if the replicas are
+//! unresponsive.
 //!
 //! Acquires, renewals, raised fencing tokens, in-doubt markers and releases that store a last-run record or result need
 //! confirmation. A plain release does not: if a failover loses it, other callers merely wait until the lock expires.

@@ -18,7 +18,7 @@ fn page() -> String {
 
 `scripts/faults` generates this page from [the fault matrix](../tests/more/quorum/fault_matrix/faults.rs), which injects each failure in each phase of a call, with one, three and five servers.
 
-**If fewer than half of the servers fail, everything keeps working**. Acquiring a lock takes at most one `node_timeout` longer.
+**If fewer than half of the servers fail, everything keeps working**. Acquiring a free lock takes at most one `node_timeout` longer.
 
 **If half or more of the servers fail**, or the only one does, the table shows the result:
 
