@@ -8,6 +8,9 @@
 //!
 //! **Nothing is delayed or rejected until a request gets no majority within `node_timeout`**, apart from a fixed limit
 //! on attempts. A mere delay may come from the network or another application, and sending less would not shorten it.
+//!
+//! A reduced limit grows quickly only while responses are nearly as fast as the fastest recent one. After a route has
+//! become longer, or if latency varies widely, repeated timeouts can therefore delay or reject calls for several seconds.
 
 mod attempt;
 mod load;
