@@ -10,7 +10,7 @@ async fn a_retry_gets_the_first_booking(db: sqlx::PgPool) -> anyhow::Result<()> 
     let first = LockManager::in_memory()
         .scope(pay(db.clone(), 7, key, 100))
         .await?;
-    // Another manager stands for another replica.
+    // Another manager simulates another replica.
     let other = LockManager::in_memory();
     let retry = other.scope(pay(db.clone(), 7, key, 100)).await?;
     assert_eq!(retry, first);
