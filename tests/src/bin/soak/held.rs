@@ -110,10 +110,7 @@ pub(crate) async fn hold(options: Options) -> Outcome {
             refused == calls.saturating_sub(MAX_CALLS),
             "the limit is not the documented one",
         ),
-        (
-            calls > 100_000 || mib < max_mib,
-            "too much memory was used",
-        ),
+        (calls > 100_000 || mib < max_mib, "too much memory was used"),
     ];
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
     Outcome {
