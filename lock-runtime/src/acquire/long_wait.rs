@@ -36,7 +36,7 @@ pub(super) fn logged<F: Future>(
     options: &LockOptions,
     until: Until,
     started: Instant,
-) -> impl Future<Output = F::Output> {
+) -> impl Future<Output = F::Output> + Unpin {
     let mut due = due(options, until, started);
     poll_fn(move |context| {
         let poll = work.as_mut().poll(context);

@@ -6,9 +6,9 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::mem;
-use std::pin::Pin;
-use std::task::Poll;
+use std::task::{Poll, ready};
 
+use futures_util::FutureExt;
 use tokio::task::coop::unconstrained;
 
 /// The same as tokio's budget.
@@ -36,24 +36,43 @@ pub(crate) async fn yield_now() {
 
 /// Awaits `call` without using tokio's budget. A loop of calls still yields even if none of them waits, as with in-memory
 /// nodes or during an outage.
-pub(crate) async fn cooperatively<T>(mut call: Pin<&mut impl Future<Output = T>>) -> T {
+///
+/// This is not an `async fn`, whose future would reserve room for the output in every waiting call.
+pub(crate) fn cooperatively<T>(
+    mut call: impl Future<Output = T> + Unpin,
+) -> impl Future<Output = T> {
     let mut has_waited = false;
-    let output = unconstrained(poll_fn(|context| {
-        let poll = call.as_mut().poll(context);
+    let mut current_break = None;
+    unconstrained(poll_fn(move |context| {
+        if let Some(current_break) = &mut current_break {
+            return FutureExt::poll_unpin(current_break, context);
+        }
+        let poll = call.poll_unpin(context);
         has_waited |= poll.is_pending();
-        poll
+        let output = ready!(poll);
+        if !count_call(has_waited) {
+            return Poll::Ready(output);
+        }
+        current_break
+            .insert(Box::pin(after_break(output)))
+            .poll_unpin(context)
     }))
-    .await;
+}
+
+/// Returns whether this thread's loop of calls needs a break.
+fn count_call(has_waited: bool) -> bool {
     let count = if has_waited {
         0
     } else {
         IMMEDIATE_CALLS.get() + 1
     };
     IMMEDIATE_CALLS.set(count % MAX_IMMEDIATE_CALLS);
-    if count == MAX_IMMEDIATE_CALLS {
-        for _ in 0..YIELDS_PER_BREAK {
-            yield_now().await;
-        }
+    count == MAX_IMMEDIATE_CALLS
+}
+
+async fn after_break<T>(output: T) -> T {
+    for _ in 0..YIELDS_PER_BREAK {
+        yield_now().await;
     }
     output
 }
