@@ -11,7 +11,7 @@ use sea_orm_2::{
 use sqlx_core_09::rt::{spawn, timeout};
 
 use super::ROLLBACK_TIMEOUT;
-use crate::database::limits::wait_with_requeue;
+use crate::database::limits::{pool_timeout_error, wait_with_requeue};
 use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
 #[derive(Debug)]
@@ -46,8 +46,13 @@ impl Database for DatabaseConnection {
         let pool = self.get_postgres_connection_pool();
         let is_queued = pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections();
         let wait = |time| async move { timeout(time, self.begin()).await.ok() };
-        let begun = wait_with_requeue(pool.options().get_acquire_timeout(), is_queued, wait).await;
-        let begun = begun.unwrap_or(Err(DbErr::ConnectionAcquire(ConnAcquireErr::Timeout)));
+        let limit = pool.options().get_acquire_timeout();
+        let begun = match wait_with_requeue(limit, is_queued, wait).await {
+            None | Some(Err(DbErr::ConnectionAcquire(ConnAcquireErr::Timeout))) => {
+                return Err(pool_timeout_error(limit, "the pool's `acquire_timeout`"));
+            }
+            Some(begun) => begun,
+        };
         Ok(SeaSession {
             transaction: Some(begun.map_err(|error| convert(&error))?),
             is_discarded: false,

@@ -69,3 +69,14 @@ async fn diesel_sees_the_end_of_each_transaction() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_full_sea_orm_pool_names_its_timeout() {
+    let postgres = Postgres::start();
+    let pool = SeaOrm::pool(&postgres.url(), 1).await;
+    let _taken = pool.begin().await.unwrap();
+    let lock = LockManager::in_memory().lock("k").transaction(&pool);
+    let call = lock.run(|tx, _| SeaOrm::execute(tx, "SELECT 1".to_owned()));
+    let error = call.await.unwrap_err().to_string();
+    assert!(error.contains("the pool's `acquire_timeout`"), "{error}");
+}
