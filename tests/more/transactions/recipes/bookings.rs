@@ -49,7 +49,8 @@ async fn an_existing_table_is_upgraded_while_old_replicas_write_to_it() {
 
 #[distributed_lock(
     keys = ["pay:{customer}:{idempotency_key}", "account:{customer}"],
-    wait = "30s", remember = "365d", database = db, transaction = tx, redis = optional,
+    wait = "30s", remember = "365d", request = &idempotency_key,
+    database = db, transaction = tx, redis = optional,
 )]
 async fn spend_whole_balance(
     db: PgPool,
