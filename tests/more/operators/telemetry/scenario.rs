@@ -315,7 +315,11 @@ impl Scenario {
             wait_for_count("lock_renewals_total", &labels).await;
             self.set_all_proxies(&Mode::Pass);
             let labels = [("name", "outage"), ("outcome", "renewed")];
-            wait_for_count("lock_renewals_total", &labels).await;
+            // A renewal is counted before its recovery is logged, and a release in between would prevent that line.
+            eventually(DEADLINE, "a second renewal", || {
+                matches!(counter("lock_renewals_total", &labels), Some(2..))
+            })
+            .await;
         });
         outage.await.expect("the outage was short enough");
         wait_for_count(
