@@ -66,8 +66,10 @@ impl Queue {
 
     /// Starts a request if there is room and no other is ahead of it.
     pub(super) fn try_start(&mut self, priority: Priority, load: &Load) -> Option<Ticket> {
-        // Releases that are already waiting are never exempt, because sending them all at once would be another surge.
-        let is_exempt = priority == Priority::Release && !self.window.limits_releases();
+        // Timeouts alone do not delay a release, because other processes may be waiting for its key.
+        let is_exempt = priority == Priority::Release
+            && !self.has_waiters()
+            && !self.window.may_be_overloaded();
         let may_start =
             self.waiting(priority).is_empty() && (is_exempt || self.has_room(priority, load));
         may_start.then(|| self.admit(priority, load.now))
@@ -148,6 +150,7 @@ impl Queue {
         if !priority.is_attempt() {
             return match load.lag {
                 _ if load.is_shutting_down => true,
+                _ if priority == Priority::Release && self.window.has_slow_route(load) => true,
                 Lag::Behind => self.is_stuck(load),
                 // After a single pause, a delay would only use up time that the lock may need in an outage.
                 _ if priority == Priority::Renewal && !self.window.is_overloaded() => true,

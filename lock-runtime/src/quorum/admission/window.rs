@@ -124,11 +124,18 @@ impl CongestionWindow {
         self.episodes >= EPISODES_FOR_OVERLOAD
     }
 
-    /// Whether releases must wait for a slot. Timeouts alone are no reason, because only this process may be getting late
-    /// responses, while others wait for its keys. But the releases of long calls can fill a server's queue for seconds
-    /// before the timeouts have returned often enough to count as an overload.
-    pub(super) fn limits_releases(&self) -> bool {
-        self.is_overloaded() || self.was_far_behind
+    /// Whether an overload may be building up. Releases cannot wait for proof, because those of long calls would fill a
+    /// server's queue for seconds before the timeouts have returned often enough.
+    pub(super) fn may_be_overloaded(&self) -> bool {
+        self.episodes > 0 || self.was_far_behind
+    }
+
+    /// Whether even a minimal load keeps timing out, although no long queue has formed. Probably only this process gets
+    /// late responses, so holding its releases back would just block the others.
+    pub(super) fn has_slow_route(&self, load: &Load) -> bool {
+        self.is_reduced()
+            && !self.was_far_behind
+            && load.has_passed(MEMORY_TIMEOUTS, self.responded_at)
     }
 
     /// Records the servers' state, and forgets congestion that has ended.
@@ -187,6 +194,9 @@ impl CongestionWindow {
         let had_recovered = self.round_trip > self.first_after_cut;
         if had_recovered && has_waiters {
             self.episodes = self.episodes.saturating_add(1);
+            self.responded_at = load.now;
+        }
+        if !self.is_reduced() {
             self.responded_at = load.now;
         }
         self.limit = (used / 2.0).max(1.0);

@@ -1,4 +1,4 @@
-//! Releases that wait for [admission](crate::quorum::admission) because the servers are overloaded.
+//! Releases that wait for [admission](crate::quorum::admission) because the servers may be overloaded.
 //!
 //! The releases of long calls arrive well after their acquires, so limiting only the attempts would come too late.
 

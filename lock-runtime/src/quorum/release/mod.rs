@@ -3,13 +3,13 @@
 //! A release is queued synchronously, behind the request for the lock, so it can start from `Drop`. Waiting for the
 //! responses is optional. It takes this route, on which it normally never waits:
 //!
-//! 1. [`Release::start`] takes a slot from [admission control](super::admission). If the servers are overloaded or far
-//!    behind, a plain release waits for it in [`held_back`].
+//! 1. [`Release::start`] takes a slot from [admission control](super::admission). If the servers may be
+//!    overloaded, a plain release waits for it in [`held_back`].
 //! 2. Each node's [`backlog`] sends it, or queues it during a burst.
 //! 3. [`ReleaseCollector`] counts the replies. A holder's [`own_result`] also waits for late ones.
 //! 4. [`retries`] resends it to the nodes that have failed.
 //!
-//! All waiting happens on the manager's thread, and keeps it alive even if the manager is dropped.
+//! These queues run on the manager's thread, and keep it alive even if the manager is dropped.
 //!
 //! A node whose rejection the round has counted is skipped, unless there is a record to store. With `hold_at_least`,
 //! a release shortens the key's TTL instead of deleting the key. If a newer server's native command does not delete the

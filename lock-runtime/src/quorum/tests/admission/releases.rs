@@ -29,17 +29,37 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_responses_hold_releases_back_only_if_the_servers_are_far_behind() {
-    for (distance, expected) in [(600, 100..=100), (1200, 0..=2)] {
+async fn timeouts_alone_hold_no_release_back() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    world.time_out(TTL).await;
+    drop(leases);
+    assert_eq!(world.releases_of("held"), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_process_keeps_holding_releases_back_only_if_the_servers_are_far_behind() {
+    for (distance, expected) in [(600, 100..=100), (1200, 0..=50)] {
         let world = World::new().await;
-        let leases = world.hold(100, TTL).await;
+        let mut leases = world.hold(100, TTL).await;
         world.change(3, |state| state.distance = millis(distance));
-        for number in 0..100 {
+        for number in 0..200 {
+            if number == 50 {
+                leases.clear();
+            }
             tokio::spawn(world.call(&format!("new:{number}")));
             sleep(millis(20)).await;
         }
-        drop(leases);
-        assert!(expected.contains(&world.releases_of("held")), "{distance}");
+        let sent = world.count("held", |action| {
+            matches!(
+                action,
+                Action::Release {
+                    is_retry: false,
+                    ..
+                }
+            )
+        });
+        assert!(expected.contains(&sent), "{distance}: {sent}");
     }
 }
 
