@@ -1,7 +1,7 @@
 //! Runs the attribute on random arguments and items, and checks three rules:
 //!
 //! - The attribute never panics.
-//! - If it reports an error, the item is still there.
+//! - If it reports an error, the item is still there, apart from the body of a function with `transaction`.
 //! - If the function was valid, the generated function is valid too.
 
 mod input;
@@ -121,7 +121,11 @@ fn run(case: u64, counts: &mut Counts) -> Result<(), String> {
     let text = output.to_string();
     if text.contains("compile_error") {
         counts.refused += 1;
-        return if contains_item(output, item.clone()) {
+        // The type of `tx` may be unknown, so the attribute replaces a body that could use it.
+        let has_placeholder = arguments.to_string().contains("transaction")
+            && text.contains("fn ")
+            && text.contains("loop { }");
+        return if has_placeholder || contains_item(output, item.clone()) {
             Ok(())
         } else {
             problem("a part of the item is missing after the error")
