@@ -16,6 +16,10 @@ const RESERVED_SLOTS: u32 = 2;
 /// Timeouts are routine during an overload, so an attempt with priority then waits this many more times `node_timeout`.
 const OVERLOAD_PATIENCE_TIMEOUTS: u32 = 8;
 
+/// The limit on concurrent releases on a slow route. A server that others keep busy looks the same, and releasing
+/// everything at once would overload it.
+const SLOW_ROUTE_RELEASES: u32 = 16;
+
 /// A request's position among those of its priority. Positions increase in arrival order.
 pub(super) type Position = u64;
 
@@ -27,7 +31,7 @@ pub(super) struct Queue {
     /// The waiting requests, by [`Priority`].
     waiting: [BTreeMap<Position, Waiter>; Priority::ALL.len()],
     last_position: Position,
-    /// When a request was last admitted.
+    /// When a request was last admitted. Extra slots do not count, or releases would take the turns of waiting renewals.
     admitted_at: Instant,
     /// When an attempt was last admitted.
     attempted_at: Instant,
@@ -66,13 +70,18 @@ impl Queue {
 
     /// Starts a request if there is room and no other is ahead of it.
     pub(super) fn try_start(&mut self, priority: Priority, load: &Load) -> Option<Ticket> {
+        if !self.waiting(priority).is_empty() {
+            return None;
+        }
         // Timeouts alone do not delay a release, because other processes may be waiting for its key.
         let is_exempt = priority == Priority::Release
             && !self.has_waiters()
             && !self.window.may_be_overloaded();
-        let may_start =
-            self.waiting(priority).is_empty() && (is_exempt || self.has_room(priority, load));
-        may_start.then(|| self.admit(priority, load.now))
+        if is_exempt || self.has_room(priority, load) {
+            return Some(self.admit(priority, load.now));
+        }
+        self.has_extra_slot(priority, load)
+            .then(|| self.window.start(priority, load.now))
     }
 
     pub(super) fn join(&mut self, priority: Priority, caller: Caller, now: Instant) -> Position {
@@ -104,6 +113,8 @@ impl Queue {
             let (_, first) = self.waiting(priority).first_key_value()?;
             let outcome = if self.has_room(priority, load) {
                 Ok(self.admit(priority, load.now))
+            } else if self.has_extra_slot(priority, load) {
+                Ok(self.window.start(priority, load.now))
             } else {
                 Err(self.denial(priority, first, load)?)
             };
@@ -150,7 +161,6 @@ impl Queue {
         if !priority.is_attempt() {
             return match load.lag {
                 _ if load.is_shutting_down => true,
-                _ if priority == Priority::Release && self.window.has_slow_route(load) => true,
                 Lag::Behind => self.is_stuck(load),
                 // After a single pause, a delay would only use up time that the lock may need in an outage.
                 _ if priority == Priority::Renewal && !self.window.is_overloaded() => true,
@@ -167,6 +177,13 @@ impl Queue {
             // needed, for example to detect that a Redis replica is back.
             Lag::Unavailable => load.has_passed(1, self.attempted_at),
         }
+    }
+
+    /// Whether a release may start without room, so that a process on a slow route does not block the others.
+    fn has_extra_slot(&self, priority: Priority, load: &Load) -> bool {
+        priority == Priority::Release
+            && self.window.has_slow_route(load)
+            && self.window.in_use(priority) < SLOW_ROUTE_RELEASES
     }
 
     fn fits_window(&self, priority: Priority, load: &Load) -> bool {

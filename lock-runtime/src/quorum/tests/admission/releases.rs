@@ -15,6 +15,25 @@ impl World {
         assert!(self.locks.inner.quorum.is_overloaded(&"held".into()));
     }
 
+    /// Delays every response, and returns when calls are waiting. They keep arriving until the task is dropped.
+    async fn busy_on_slow_route(&self, distance: Duration) -> JoinSet<()> {
+        // Otherwise the few timeouts would count against an earlier batch, and not reduce the window.
+        self.call("single").await.unwrap();
+        sleep(millis(10)).await;
+        self.change(3, |state| state.distance = distance);
+        let locks = self.locks.clone();
+        let mut load = JoinSet::new();
+        load.spawn(async move {
+            for number in 0.. {
+                tokio::spawn(locks.lock(format!("new:{number}")).ttl(TTL).acquire());
+                sleep(millis(50)).await;
+            }
+        });
+        sleep(millis(1000)).await;
+        assert!(self.locks.inner.quorum.admission.is_limiting());
+        load
+    }
+
     /// Ends 100 leases while the servers are behind.
     async fn with_held_back_releases(pause: Duration, ttl: Duration) -> Self {
         let world = Self::new().await;
@@ -41,15 +60,10 @@ async fn timeouts_alone_hold_no_release_back() {
 async fn a_busy_process_keeps_holding_releases_back_only_if_the_servers_are_far_behind() {
     for (distance, expected) in [(600, 100..=100), (1200, 0..=50)] {
         let world = World::new().await;
-        let mut leases = world.hold(100, TTL).await;
-        world.change(3, |state| state.distance = millis(distance));
-        for number in 0..200 {
-            if number == 50 {
-                leases.clear();
-            }
-            tokio::spawn(world.call(&format!("new:{number}")));
-            sleep(millis(20)).await;
-        }
+        let leases = world.hold(100, TTL).await;
+        let _calls = world.busy_on_slow_route(millis(distance)).await;
+        drop(leases);
+        sleep(millis(4500)).await;
         let sent = world.count("held", |action| {
             matches!(
                 action,
@@ -61,6 +75,33 @@ async fn a_busy_process_keeps_holding_releases_back_only_if_the_servers_are_far_
         });
         assert!(expected.contains(&sent), "{distance}: {sent}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn releases_on_a_slow_route_do_not_delay_a_renewal() {
+    let world = World::new().await;
+    let leases = world.hold(100, TTL).await;
+    let request = world.locks.lock("kept").ttl(millis(8000));
+    let kept = request.acquire().await.unwrap();
+    let _calls = world.busy_on_slow_route(millis(600)).await;
+    for lease in leases {
+        drop(lease);
+        sleep(millis(100)).await;
+        assert!(kept.remaining() > millis(3000));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn releases_on_a_slow_route_do_not_overload_the_servers() {
+    let world = World::new().await;
+    let leases = world.hold(500, TTL).await;
+    let request = world.locks.lock("kept").ttl(millis(4000));
+    let kept = request.acquire().await.unwrap();
+    let _calls = world.busy_on_slow_route(millis(600)).await;
+    world.change(3, |state| state.cost = millis(10));
+    drop(leases);
+    sleep(millis(9000)).await;
+    assert!(!kept.is_lost());
 }
 
 #[tokio::test(start_paused = true)]
