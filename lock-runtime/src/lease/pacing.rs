@@ -18,7 +18,7 @@ pub(super) struct RenewalPacing {
     /// overload.
     has_failed: bool,
     /// The quorum that has been told to reject new locks because renewals are late.
-    overloaded: Option<Weak<Quorum>>,
+    late_quorum: Option<Weak<Quorum>>,
 }
 
 impl RenewalPacing {
@@ -31,7 +31,7 @@ impl RenewalPacing {
             .insert((urgency, lease.ticket), (Arc::downgrade(lease), late));
     }
 
-    /// Takes the most urgent lease if a slot is free, and updates the overload flag. Call
+    /// Takes the most urgent lease if a slot is free, and records whether it is late. Call
     /// [`finished`](Self::finished) after its renewal.
     pub(super) fn next(&mut self, now: Instant) -> Option<Arc<LeaseInner>> {
         while let Some(first) = self.waiting.first_entry() {
@@ -65,8 +65,8 @@ impl RenewalPacing {
     fn set_late(&mut self, quorum: Option<&Arc<Quorum>>) {
         if let Some(quorum) = quorum {
             quorum.capacity.set_renewals_are_late(true);
-            self.overloaded = Some(Arc::downgrade(quorum));
-        } else if let Some(quorum) = self.overloaded.take().and_then(|quorum| quorum.upgrade()) {
+            self.late_quorum = Some(Arc::downgrade(quorum));
+        } else if let Some(quorum) = self.late_quorum.take().and_then(|quorum| quorum.upgrade()) {
             quorum.capacity.set_renewals_are_late(false);
         }
     }
