@@ -12,7 +12,7 @@ pub(super) struct Load {
     pub(super) node_timeout: Duration,
     /// The lag of the slowest node in the fastest majority.
     pub(super) lag: Lag,
-    /// When the oldest outstanding request timed out, unless a majority has caught up.
+    /// When the oldest outstanding request of any node timed out, unless a majority has caught up.
     pub(super) overdue_since: Option<Instant>,
     pub(super) is_shutting_down: bool,
 }

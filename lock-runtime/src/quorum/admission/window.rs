@@ -67,7 +67,7 @@ pub(super) struct CongestionWindow {
     episodes: u32,
     /// Whether a server has been [far behind](FAR_BEHIND_TIMEOUTS) since the limit was reduced.
     was_far_behind: bool,
-    /// When the servers were last known to respond in time. It is only updated while the limit is reduced.
+    /// When the limit was first reduced, or the servers were last known to respond in time since then.
     responded_at: Instant,
     /// The fastest recent response time, which estimates the network's share of a response time.
     fastest: Duration,
@@ -130,8 +130,8 @@ impl CongestionWindow {
         self.episodes > 0 || self.was_far_behind
     }
 
-    /// Whether even a minimal load keeps timing out, although no long queue has formed. Probably only this process gets
-    /// late responses, so holding its releases back would just block the others.
+    /// Whether even a minimal load has long had no response in time, although no long queue has formed. Probably only
+    /// this process gets late responses, so holding its releases back would just block the others.
     pub(super) fn has_slow_route(&self, load: &Load) -> bool {
         self.is_reduced()
             && !self.was_far_behind

@@ -1,10 +1,10 @@
 //! Releases a lock on the nodes.
 //!
-//! A release is queued synchronously, behind the request for the lock, so it can start from `Drop`. Waiting for the
-//! responses is optional. It takes this route, on which it normally never waits:
+//! A release starts synchronously, so it can start from `Drop`, and never overtakes the request for the lock. Waiting
+//! for the responses is optional. It takes this route, on which it normally never waits:
 //!
-//! 1. [`Release::start`] takes a slot from [admission control](super::admission). If the servers may be
-//!    overloaded, a plain release waits for it in [`held_back`].
+//! 1. [`Release::start`] takes a slot from [admission control](super::admission). After timeouts, a plain release may
+//!    wait in [`held_back`] until it gets one, its key is requested again, or its lock has expired.
 //! 2. Each node's [`backlog`] sends it, or queues it during a burst.
 //! 3. [`ReleaseCollector`] counts the replies. A holder's [`own_result`] also waits for late ones.
 //! 4. [`retries`] resends it to the nodes that have failed.
