@@ -125,7 +125,12 @@ fn run(case: u64, counts: &mut Counts) -> Result<(), String> {
         let has_placeholder = arguments.to_string().contains("transaction")
             && text.contains("fn ")
             && text.contains("loop { }");
-        return if has_placeholder || contains_item(output, item.clone()) {
+        let expected = if has_placeholder {
+            up_to_parameters(item.clone())
+        } else {
+            item.clone()
+        };
+        return if contains_item(output, expected) {
             Ok(())
         } else {
             problem("a part of the item is missing after the error")
@@ -145,7 +150,22 @@ fn run(case: u64, counts: &mut Counts) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the output has all tokens of the body in the same order, and enough tokens for the rest of the item.
+/// Cuts a function off after its parameters.
+fn up_to_parameters(item: TokenStream) -> TokenStream {
+    let mut head = Vec::new();
+    let mut is_after_fn = false;
+    for tree in item {
+        head.push(tree.clone());
+        match tree {
+            TokenTree::Ident(word) if word == "fn" => is_after_fn = true,
+            TokenTree::Group(_) if is_after_fn => break,
+            _ => {}
+        }
+    }
+    head.into_iter().collect()
+}
+
+/// Whether the output has all tokens of the item's last group in the same order, and enough tokens for the rest of the item.
 ///
 /// The rest can change a little. For example, an empty `where` disappears.
 fn contains_item(output: TokenStream, item: TokenStream) -> bool {
