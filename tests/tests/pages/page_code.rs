@@ -3,17 +3,13 @@
 use super::text::{anchor, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other pages with Rust are doctests.
-const EXCERPTS: [(&str, &[&str]); 7] = [
+const EXCERPTS: [(&str, &[&str]); 6] = [
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
         "docs/payments.md",
         &["README.md", "tests/orms/tests/orms/sqlx_test.rs"],
     ),
     ("docs/payment-details.md", &["examples/services/wallet.rs"]),
-    (
-        "examples/services/checkout/README.md",
-        &["examples/services/checkout/src/checkout.rs"],
-    ),
     ("docs/other-providers.md", &["examples/services/pay.rs"]),
     (
         "docs/transactions.md",
