@@ -25,7 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use proc_macro2::{TokenStream, TokenTree};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use product::{args, duration, expand, groups, item, key, params, returns, span, unguarded};
 
 use crate::random::Random;
@@ -158,7 +158,9 @@ fn up_to_parameters(item: TokenStream) -> TokenStream {
         head.push(tree.clone());
         match tree {
             TokenTree::Ident(word) if word == "fn" => is_after_fn = true,
-            TokenTree::Group(_) if is_after_fn => break,
+            TokenTree::Group(it) if is_after_fn && it.delimiter() == Delimiter::Parenthesis => {
+                break;
+            }
             _ => {}
         }
     }
