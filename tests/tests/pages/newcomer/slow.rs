@@ -141,7 +141,11 @@ async fn assert_outage_is_503(project: &Project, source: &str) {
 async fn assert_order_is_finished(project: &Project, source: &str) {
     let fleet = Fleet::start(1);
     let work = format!(r#"{GATE} println!("written");"#);
-    let source = replaced(source, "// Decrement the stock, and write the order.", &work);
+    let source = replaced(
+        source,
+        "// Decrement the stock, and write the order.",
+        &work,
+    );
     let announced = r#"println!("drained"); locks.shutdown("#;
     let source = replaced(&source, "locks.shutdown(", announced);
     let (mut service, address) = handler(project, &source, &fleet).await;
