@@ -31,7 +31,7 @@ spec:
               type: RuntimeDefault
           initContainers:
             - name: lockctl
-              image: lockctl:0.1.9
+              image: lockctl:0.1.10
               command: ["cp", "/usr/local/bin/lockctl", "/lock-tools/"]
               resources:
                 requests: {cpu: 10m, memory: 32Mi}

@@ -41,7 +41,10 @@ async fn an_existing_table_is_upgraded_while_old_replicas_write_to_it() {
         .query("CREATE TABLE bookings (id bigserial PRIMARY KEY, customer bigint, cents bigint)");
     let old_insert = "INSERT INTO bookings (customer, cents) VALUES (7, 5)";
     postgres.query(old_insert);
-    run_printed_sql(&postgres, include_str!("../../../../docs/upgrading.md"));
+    run_printed_sql(
+        &postgres,
+        include_str!("../../../../docs/upgrading/older.md"),
+    );
     postgres.query(old_insert);
     assert_another_prefix_is_an_error(&db).await;
     assert_eq!(postgres.query(BOOKINGS), "3");
