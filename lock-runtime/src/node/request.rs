@@ -198,6 +198,17 @@ impl NodeCommand {
         matches!(self.action, Action::Renew { .. })
     }
 
+    /// Whether this must be sent even to a silent server, which executes the pending acquire or `Mark` when it resumes.
+    pub(crate) fn undoes_earlier_request(&self) -> bool {
+        matches!(
+            self.action,
+            Action::Release {
+                is_retry: false,
+                ..
+            } | Action::Unmark(_)
+        )
+    }
+
     /// Whether the response is still delivered after `deadline`.
     pub(crate) fn counts_late(&self) -> bool {
         self.late_timeout.is_some()

@@ -1,39 +1,17 @@
 //! The responses to a holder's result and to its in-doubt marker count even if they arrive after `node_timeout`.
 
+use super::gate::Gate;
 use super::{TTL, replicas};
 use futures_util::future::join_all;
 use lock_runtime::{LockError, LockManager, LockManagerBuilder, NodeSpec};
 use lock_tests::{
     Cluster, DEADLINE, Fleet, Mode, RedisServer, SentinelDeployment, eventually_blocking, ready,
 };
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Barrier;
 use tokio::time::sleep;
 
-const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_secs(4);
-
-/// Lets the test inject a fault at a chosen point of the bodies.
-#[derive(Clone)]
-struct Gate(Arc<Barrier>);
-
-impl Gate {
-    fn new(bodies: usize) -> Self {
-        Self(Arc::new(Barrier::new(bodies + 1)))
-    }
-
-    async fn pass(&self) {
-        self.inject(|| ()).await;
-    }
-
-    async fn inject<T>(&self, fault: impl FnOnce() -> T) -> T {
-        self.0.wait().await;
-        let output = fault();
-        self.0.wait().await;
-        output
-    }
-}
 
 async fn pay(locks: &LockManager, key: &str, ttl: Duration, gate: &Gate) {
     let gate = gate.clone();
@@ -45,7 +23,7 @@ async fn pay(locks: &LockManager, key: &str, ttl: Duration, gate: &Gate) {
     call.await.unwrap().unwrap();
 }
 
-async fn charge(locks: &LockManager, gate: &Gate) -> Result<(), LockError> {
+pub(super) async fn charge(locks: &LockManager, gate: &Gate) -> Result<(), LockError> {
     let gate = gate.clone();
     let call = locks
         .lock("{k}card")
@@ -59,7 +37,7 @@ async fn charge(locks: &LockManager, gate: &Gate) -> Result<(), LockError> {
 }
 
 /// Returns a manager whose scripts are cached on the server.
-async fn manager(builder: LockManagerBuilder) -> LockManager {
+pub(super) async fn manager(builder: LockManagerBuilder) -> LockManager {
     let locks = builder.node_timeout(NODE_TIMEOUT).build().unwrap();
     ready(&locks).await;
     let request = locks.lock("{k}first").wait(DEADLINE).remember(TTL);

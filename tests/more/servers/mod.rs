@@ -4,6 +4,8 @@ mod certificates;
 mod client_urls;
 mod cluster;
 mod connections;
+mod frozen_markers;
+mod gate;
 mod late_renewals;
 mod late_results;
 mod managed;

@@ -142,14 +142,7 @@ async fn send_routed(
     node: usize,
 ) -> Result<Answer, NodeError> {
     let deadline = request.deadline;
-    let is_first_release = matches!(
-        request.action,
-        Action::Release {
-            is_retry: false,
-            ..
-        }
-    );
-    let mut route = servers.route(&request.owner.key, is_first_release);
+    let mut route = servers.route(&request.owner.key, request.undoes_earlier_request());
     // A renewal is retried anyway. Waiting would use up the limit on concurrent renewals, and delay those for other
     // servers.
     route.waits_for_failover = !request.is_renewal();

@@ -130,18 +130,17 @@ impl Server {
 
     /// Fails if the request should not be sent because the server is behind, is unresponsive or abstains.
     fn check_sendable(&self, request: &NodeCommand) -> Result<(), NodeError> {
+        if request.undoes_earlier_request() {
+            return Ok(());
+        }
         match request.action {
             Action::Acquire { .. } | Action::ReadOwner => {
                 self.check_caught_up()?;
                 self.guard.votes()
             }
-            Action::Renew { .. } | Action::RaiseFence(_) | Action::Mark { .. } => {
-                self.check_responsive()
-            }
-            // The first copy of the release may still be pending on this connection.
-            Action::Release { is_retry: true, .. } => self.check_caught_up(),
-            // These must follow their acquire or `Mark`, which may still be pending on this connection.
-            Action::Release { .. } | Action::Unmark(_) => Ok(()),
+            // This is a retry, whose first copy may still be pending on this connection.
+            Action::Release { .. } => self.check_caught_up(),
+            _ => self.check_responsive(),
         }
     }
 

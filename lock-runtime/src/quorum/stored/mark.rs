@@ -176,12 +176,10 @@ impl Marks {
             if !inbox.depends_on_late_responses() {
                 return Ok(());
             }
-            let mut available_at = sent;
+            // A silent server may have been replaced by one that lacks the marker. Its connection will also be closed
+            // soon, and the withdrawal must be written before that.
             let may_wait = || {
-                if quorum.is_available(&self.key) {
-                    available_at = quorum.runtime.now();
-                }
-                quorum.runtime.since(available_at) < max_unavailability(quorum.node_timeout)
+                quorum.is_available(&self.key)
                     && quorum.runtime.since(sent) < self.ttl
                     && check_lease().is_ok()
             };
@@ -212,13 +210,6 @@ const NOT_STORED: &str = "did not pass its point of no return, because too few l
 const NOT_ASKED: &str =
     "did not pass its point of no return, because too few lock nodes have answered; try again";
 const NOT_DELETED: &str = "may stay in doubt, because too few lock nodes have deleted its mark";
-
-/// How long a marker waits for servers that count as silent. Their connections are closed after three times
-/// `node_timeout` in that state, and the withdrawal must be written before, or a server that resumes executes only the
-/// marker.
-fn max_unavailability(node_timeout: Duration) -> Duration {
-    node_timeout.saturating_mul(5) / 2
-}
 
 fn is_stored(replies: &[Reply]) -> bool {
     count(replies, |answer| {

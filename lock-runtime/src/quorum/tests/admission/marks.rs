@@ -84,9 +84,9 @@ async fn a_split_vote_waits_for_a_late_node_but_not_for_a_silent_one() {
     }
 }
 
-/// Otherwise, the server could execute the marker without its withdrawal, and the key would stay in doubt.
+/// A silent server may have been replaced, and its connection will soon be closed.
 #[tokio::test(start_paused = true)]
-async fn the_wait_ends_before_a_silent_connection_is_closed() {
+async fn the_wait_ends_when_the_servers_count_as_silent() {
     let world = World::new().await;
     let fault = async {
         world.pause(TTL);
@@ -95,8 +95,5 @@ async fn the_wait_ends_before_a_silent_connection_is_closed() {
     };
     let (passed, took) = world.pass_point(TTL, fault).await;
     assert!(passed.unwrap_err().is_outage());
-    assert!(
-        (4 * NODE_TIMEOUT..5 * NODE_TIMEOUT).contains(&took),
-        "{took:?}"
-    );
+    assert!(took <= 2 * NODE_TIMEOUT, "{took:?}");
 }
