@@ -105,3 +105,16 @@ fn calls_that_wait_for_a_busy_lock() {
             .all(|outcome| outcome.unwrap_err().is_busy())
     );
 }
+
+#[test]
+fn calls_leave_the_budget_to_a_body_that_needs_it() {
+    assert_completes(async |locks, key| {
+        let is_last = key == (CALLS - 1).to_string();
+        let call = locks.lock(key).run(async |_| {
+            if is_last {
+                drop(tokio::sync::Mutex::new(()).lock().await);
+            }
+        });
+        call.await
+    });
+}

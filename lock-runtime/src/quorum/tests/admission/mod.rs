@@ -459,37 +459,6 @@ async fn a_shutdown_ends_the_wait_for_a_slot() {
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
 
-#[tokio::test]
-async fn a_loop_of_calls_that_never_wait_yields() {
-    for locks in [LockManager::in_memory(), LockManager::unavailable()] {
-        let calls = async {
-            for _ in 0..1000 {
-                drop(locks.lock("k").run(async |_| ()).await);
-            }
-        };
-        assert!(poll!(pin!(calls)).is_pending());
-        tokio::task::yield_now().await;
-    }
-}
-
-#[tokio::test]
-async fn a_loop_of_failing_calls_lets_timers_fire() {
-    let busy = LockManager::in_memory();
-    let _held = busy.lock("k").acquire().await.unwrap();
-    for locks in [LockManager::unavailable(), busy] {
-        let calls = tokio::spawn(async move {
-            let mut timer = pin!(sleep(millis(1)));
-            let _ = poll!(&mut timer);
-            std::thread::sleep(millis(5));
-            for _ in 0..300 {
-                locks.lock("k").run(async |_| ()).await.unwrap_err();
-            }
-            timer.is_elapsed()
-        });
-        assert!(calls.await.unwrap());
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_nested_call_does_not_queue_behind_new_jobs() {
     let world = World::new().await;
