@@ -70,7 +70,10 @@ impl Grant {
             owner: Ownership::new(request.wire_key(&quorum.prefix), owner_token),
             ttl: *ttl,
             sent: quorum.runtime.now(),
-            fence: quorum.fences.propose(*fence_count),
+            fence: match request.result_token {
+                Some(token) => Some(Block::new(token, 1)),
+                None => quorum.fences.propose(*fence_count),
+            },
             keep_until: None,
             was_granted: false,
             released_by: None,

@@ -154,9 +154,13 @@ impl Coverage {
         self.assert_has(&[FollowedOwnRelease, HandedOver, Lost, AcquiredAfterFaults]);
     }
 
+    pub(super) fn count(&self, situation: Situation) -> u64 {
+        self.0.get(&situation).copied().unwrap_or(0)
+    }
+
     fn assert_has(&self, situations: &[Situation]) {
         for situation in situations {
-            let count = self.0.get(situation).copied().unwrap_or(0);
+            let count = self.count(*situation);
             assert!(count > 0, "no simulated world contains: {situation:?}");
         }
     }

@@ -190,6 +190,23 @@ fn a_refusal_that_frees_the_lock_is_detected() {
 
 #[cfg(feature = "remember")]
 #[test]
+fn a_retry_that_times_out_does_not_outbid_its_own_result() {
+    for (seed, nodes) in (0..10).zip([1, 3].into_iter().cycle()) {
+        let scenario = scenario::Scenario::with_lost_result(seed, nodes);
+        let outcome = world::run_with(scenario, workload::holder_or_rival);
+        assert_eq!(outcome.violations.first(), None, "seed {seed}");
+        let count = |situation| outcome.coverage.count(situation);
+        assert_eq!(
+            count(coverage::Situation::UnconfirmedResult),
+            1,
+            "seed {seed}"
+        );
+        assert_eq!(count(coverage::Situation::FreshResult), 1, "seed {seed}");
+    }
+}
+
+#[cfg(feature = "remember")]
+#[test]
 fn no_schedule_passes_a_point_of_no_return_twice() {
     run_worlds(scenario::MARKS, 0..30, Coverage::assert_marks);
 }
@@ -297,6 +314,7 @@ fn wrong_results_are_detected() {
         (Mutant::ResultsIgnoreTheFence, 297, "different results"),
         (Mutant::RefusedResultsAreConfirmed, 10, "different results"),
         (Mutant::GrantsHideTheResult, 12, "runs again"),
+        (Mutant::GrantsReportTheSameFence, 0, "two values"),
         (Mutant::RecordsAreLate, 13, "runs again"),
         (Mutant::ClearingsDoNothing, 10, "a cleared result"),
     ] {

@@ -4,6 +4,7 @@
 //! - Once a body has succeeded with a valid lease, no other body starts before that lease would expire.
 //! - All callers get the same result, unless their process counted it as unconfirmed.
 //! - Every result comes from a body that succeeded.
+//! - No two values are proposed under one fencing token.
 //!
 //! Each time the key is cleared, one more result is allowed. The first three guarantees survive a node's data loss if
 //! all other nodes have the result.
@@ -12,10 +13,11 @@ pub(super) mod marks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use self::marks::Marks;
 use super::scenario::{ALL_NODES_VOTE, Scenario};
-use crate::node::KeptResult;
+use crate::node::{Content, KeptResult};
 
 /// An index into a key's list of bodies. A body returns its index as its result, so each result identifies its origin.
 pub(super) type BodyId = usize;
@@ -58,6 +60,9 @@ pub(super) struct History {
     /// Like `confirmed`, but also includes every delivery of a result that a majority already had, which a node must
     /// not refuse.
     stored: Times,
+    /// The first value that reached a node under each fencing token.
+    proposals: BTreeMap<u64, Arc<Content>>,
+    token_with_two_values: Option<u64>,
 }
 
 type Times = BTreeMap<u64, BTreeMap<usize, u64>>;
@@ -65,6 +70,10 @@ type Times = BTreeMap<u64, BTreeMap<usize, u64>>;
 impl History {
     /// Records that a node executed a release that carried `result`.
     pub(super) fn released(&mut self, result: &KeptResult, node: usize, at: u64, confirms: bool) {
+        let first = self.proposals.entry(result.token);
+        if *first.or_insert_with(|| Arc::clone(&result.content)) != result.content {
+            self.token_with_two_values = Some(result.token);
+        }
         if result.was_cleared() {
             self.clearings.insert(result.token);
             return;
@@ -95,6 +104,9 @@ impl History {
             .find(|returned| !is_from_success(returned))
         {
             return Some(format!("has a result without a success: {wrong:?}"));
+        }
+        if let Some(token) = self.token_with_two_values {
+            return Some(format!("has two values under the token {token}"));
         }
         if let Some(violation) = self.second_pass(scenario) {
             return Some(violation);

@@ -1,6 +1,7 @@
 //! The plan for a simulated world: its size, faults and clock errors. It is derived from the seed before any client
 //! runs. All times are in milliseconds since the start of the simulation.
 
+mod lost_result;
 mod overload;
 pub(super) mod refusal;
 
@@ -90,6 +91,8 @@ pub(super) enum Mutant {
     RefusalsFreeTheLock,
     /// A node omits its stored result from the response when it grants the lock.
     GrantsHideTheResult,
+    /// A node always reports the same large fencing token, so every caller proposes its successor.
+    GrantsReportTheSameFence,
     /// A node confirms that it cleared a result, but keeps it.
     ClearingsDoNothing,
     /// A node stores an in-doubt marker even if it already has another call's marker.

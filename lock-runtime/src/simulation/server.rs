@@ -373,6 +373,11 @@ impl Server {
             {
                 *record = None;
             }
+            (_, Answer::Granted { stored, .. })
+                if self.scenario.has(Mutant::GrantsReportTheSameFence) =>
+            {
+                *stored = 1 << 52;
+            }
             (
                 Action::Release {
                     record: Some(_), ..

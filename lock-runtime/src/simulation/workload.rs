@@ -42,7 +42,7 @@ pub(super) fn workers(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<
     })
 }
 
-/// The workers for [`Scenario::with_refused_result`].
+/// The workers for [`Scenario::with_refused_result`] and [`Scenario::with_lost_result`].
 #[cfg(feature = "remember")]
 pub(super) fn holder_or_rival(client: usize, clock: Clock, shared: &Arc<Shared>) -> Vec<Task> {
     start_workers(client, clock, shared, 1, |worker| {

@@ -30,6 +30,9 @@ pub(crate) struct AcquireRequest {
     /// The owner token with which the caller already holds the lock. If set, a failed attempt keeps the lock, unless it
     /// found a result to copy to the other nodes.
     pub(crate) held_as: Option<Arc<Token>>,
+    /// The fencing token under which the caller has sent its own result. It is requested again, because an attempt with
+    /// a larger one would make the nodes reject every copy of that result, even if the attempt times out.
+    pub(crate) result_token: Option<u64>,
 }
 
 impl AcquireRequest {
@@ -54,6 +57,7 @@ impl AcquireRequest {
             remaining: None,
             result_limit: None,
             held_as: None,
+            result_token: None,
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! A node rejects a proposed result if another caller has stored a larger token there. If the lease was still valid,
 //! that node keeps the holder's lock while the holder proposes its result again, so that no other function starts in
-//! between.
+//! between. The holder keeps its token unless another caller has outbid it, so its earlier copies stay valid.
 //!
 //! Clearing a result stores a placeholder in the same way. A caller that finds the placeholder runs its function.
 //!
@@ -185,6 +185,7 @@ impl Grant {
                 has_priority: true,
                 send_by: Some(resend_by),
                 held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
+                result_token: self.fencing_token(),
                 ..AcquireRequest::new(&self.key, self.ttl)
             },
             _reservation: mem::replace(&mut self.found, Found::Nothing),
@@ -285,13 +286,14 @@ impl Storing {
         None
     }
 
-    async fn propose(&self) -> Result<KeptResult, NotAcquired> {
+    async fn propose(&mut self) -> Result<KeptResult, NotAcquired> {
         let KeptResult { content, left, .. } = &self.first.result;
         let grant = self
             .quorum
             .attempt(&self.request, Strategy::AllAtOnce)
             .await?;
         let mut written = grant.settle().await?.write_own(Arc::clone(content), *left);
+        self.request.result_token = Some(written.result.token);
         Ok(written.confirmed().await?)
     }
 }

@@ -120,3 +120,25 @@ async fn a_node_that_has_refused_each_request_gets_no_release() {
 async fn a_node_that_may_have_granted_an_earlier_request_gets_a_release() {
     assert!(needs_release(true).await);
 }
+
+/// The nodes that grant the retry have lost the holder's fencing token, and one of them has an older result.
+#[tokio::test(start_paused = true)]
+async fn a_retry_proposes_no_other_value_under_the_token_of_its_result() {
+    let first = quorum(&[&node(), &node(), &unavailable()]);
+    let grant = first
+        .attempt(&request(), Strategy::AllAtOnce)
+        .await
+        .unwrap();
+    let own = Arc::clone(&result(2, HOUR).result().unwrap().content);
+    let mut storing = grant.store(Arc::clone(&own), HOUR, true);
+
+    let outdated = node();
+    store(&outdated, result(1, HOUR)).await;
+    storing.quorum = quorum(&[&unavailable(), &node(), &outdated]);
+    let chosen = storing.propose_again().await.unwrap();
+    storing.quorum = first;
+    assert_eq!(
+        (chosen.token, chosen.content),
+        (storing.first.result.token, own)
+    );
+}
