@@ -81,10 +81,6 @@ impl Round {
     /// A node must do both atomically, because an earlier holder's result could arrive in between. A larger token is
     /// therefore proposed by requesting the lock again.
     pub(super) async fn prepare(&mut self, result_lookup: ResultLookup) -> Result<(), NotAcquired> {
-        if self.may_resend_own_result() {
-            // That token is already prepared. It must never get a second value, so any other result is ignored.
-            return Ok(());
-        }
         let quorum = Arc::clone(&self.grant.quorum);
         let again = if result_lookup == ResultLookup::Clear {
             result_lookup
@@ -97,6 +93,10 @@ impl Round {
                 found = last_result(found.as_ref(), replies, result_lookup);
                 stored_tokens(replies)
             });
+            if self.may_resend_own_result(&stored) {
+                // That token is already prepared. It must never get a second value, so any other result is ignored.
+                return Ok(());
+            }
             self.grant.found = found
                 .clone()
                 .map_or(Found::Nothing, |found| Found::Result(Box::new(found)));
@@ -124,12 +124,13 @@ impl Round {
         Err(self.grant.fence_not_stored_error().into())
     }
 
-    /// Whether a majority still accepts the token under which the caller has sent its own result.
-    fn may_resend_own_result(&self) -> bool {
+    /// Whether this round requests the token under which the caller has sent its own result, and a majority still
+    /// accepts it.
+    fn may_resend_own_result(&self, stored: &[u64]) -> bool {
         self.request.result_token.is_some_and(|token| {
-            let stored = self.read(stored_tokens);
             let accepting = stored.iter().filter(|stored| **stored <= token);
-            accepting.count() >= self.grant.quorum.majority()
+            self.grant.fencing_token() == Some(token)
+                && accepting.count() >= self.grant.quorum.majority()
         })
     }
 }

@@ -121,24 +121,38 @@ async fn a_node_that_may_have_granted_an_earlier_request_gets_a_release() {
     assert!(needs_release(true).await);
 }
 
-/// The nodes that grant the retry have lost the holder's fencing token, and one of them has an older result.
-#[tokio::test(start_paused = true)]
-async fn a_retry_proposes_no_other_value_under_the_token_of_its_result() {
+/// Retries a result on two nodes that have lost its fencing token. One of them has another result under `other_token`.
+/// Returns the first proposal and the chosen result.
+async fn retry_next_to(other_token: fn(u64) -> u64) -> (KeptResult, KeptResult) {
     let first = quorum(&[&node(), &node(), &unavailable()]);
     let grant = first
         .attempt(&request(), Strategy::AllAtOnce)
         .await
         .unwrap();
-    let own = Arc::clone(&result(2, HOUR).result().unwrap().content);
-    let mut storing = grant.store(Arc::clone(&own), HOUR, true);
+    let own = Arc::clone(&result(0, HOUR).result().unwrap().content);
+    let mut storing = grant.store(own, HOUR, true);
 
-    let outdated = node();
-    store(&outdated, result(1, HOUR)).await;
-    storing.quorum = quorum(&[&unavailable(), &node(), &outdated]);
+    let other = node();
+    store(
+        &other,
+        result(other_token(storing.first.result.token), HOUR),
+    )
+    .await;
+    storing.quorum = quorum(&[&unavailable(), &node(), &other]);
     let chosen = storing.propose_again().await.unwrap();
     storing.quorum = first;
-    assert_eq!(
-        (chosen.token, chosen.content),
-        (storing.first.result.token, own)
-    );
+    (storing.first.result.clone(), chosen)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_proposes_no_older_value_under_the_token_of_its_result() {
+    let (own, chosen) = retry_next_to(|own| own - 1).await;
+    assert_eq!((chosen.token, chosen.content), (own.token, own.content));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_that_is_outbid_settles_the_later_value_under_a_new_token() {
+    let (own, chosen) = retry_next_to(|own| own + 1).await;
+    assert!(chosen.token > own.token + 1);
+    assert_ne!(chosen.content, own.content);
 }
