@@ -189,6 +189,11 @@ pub mod __private {
         closure()
     }
 
+    /// Blocks for at most `timeout` until the queued log lines are written. Released versions of `lockctl` call this.
+    pub fn flush_logs(timeout: Duration) {
+        crate::telemetry::flush_reports(timeout);
+    }
+
     /// Returns the number of live tasks on the manager's runtime, such as those that drive connections and renew
     /// leases.
     #[must_use]

@@ -24,8 +24,8 @@ use crate::local_queue::{Turn, handover};
 use crate::node::{Content, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Marks, Quorum, Release, RenewalRound, wait_until};
-use crate::telemetry::{CALL_LINES, CallMetrics, Loss, report};
+use crate::quorum::{Grant, Marks, MissingVotes, Quorum, Release, RenewalRound, wait_until};
+use crate::telemetry::{CALL_LINES, CallLosses, CallMetrics, Loss, report};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
 
@@ -34,6 +34,7 @@ pub struct LeaseInner {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) options: LockOptions,
     pub(crate) metrics: CallMetrics,
+    losses: Opaque<CallLosses>,
     acquired: Instant,
     pub(crate) run: JobRun,
     /// The fencing token, if the caller requested one.
@@ -110,6 +111,7 @@ impl LeaseInner {
         let grants = grants.map(|(turn, grant)| (Some(turn), grant)).collect();
         let inner = Arc::new(Self {
             quorum: Arc::clone(quorum),
+            losses: Opaque::new(CallLosses::new(options.name, &metrics)),
             options,
             metrics,
             acquired,
@@ -175,6 +177,14 @@ impl LeaseInner {
                 self.record_end(end);
             }
         }
+    }
+
+    /// Returns the current deadline, or `None` if the lease has ended.
+    fn deadline(&self) -> Option<Instant> {
+        // The clock is read first, so that a pause of this thread cannot make the result too late.
+        let now = self.quorum.runtime.now();
+        let left = self.left_for_renewer().ok()?;
+        Some(now.checked_add(left).unwrap_or(now))
     }
 
     /// Marks the lease as lost, unless it has already ended.
@@ -338,8 +348,14 @@ impl LeaseInner {
         if self.is_released.swap(true, Ordering::AcqRel) || self.quorum.runtime.was_forked() {
             return PerKey::new();
         }
-        let is_held = self.left_for_renewer().is_ok();
+        let deadline = self.deadline();
+        let is_held = deadline.is_some();
         let mut state = std::mem::take(&mut *self.state());
+        for (_, grant) in &mut state.grants {
+            grant.missing = deadline
+                .and_then(|until| self.missing_votes(until))
+                .map(Box::new);
+        }
         self.renewer.remove(self.ticket);
         if self.expiry.set_end(End::Released) {
             self.record_end(End::Released);
@@ -392,11 +408,16 @@ impl LeaseInner {
         now.saturating_duration_since(self.acquired)
     }
 
+    /// Returns the tally for a round that must find a lock on the nodes before `until`, unless the database is the lock.
+    fn missing_votes(&self, until: Instant) -> Option<MissingVotes> {
+        (!self.options.redis_is_optional).then(|| MissingVotes::new(until, &self.losses))
+    }
+
     /// Updates the metrics for the end of the lease, and logs a loss. Called once, by whichever caller ended the lease.
     fn record_end(&self, end: End) {
         if let End::Lost(loss) = end {
             if loss != Loss::ShutDown {
-                self.quorum.counters.lost.add();
+                self.losses.count_in_stats(&self.quorum.counters);
             }
             // If a shutdown stopped the holder, `stop` has already recorded a loss.
             if !self.is_stopped.load(Ordering::Acquire) {
@@ -409,7 +430,7 @@ impl LeaseInner {
     fn record_loss(&self, loss: Loss) {
         let name = self.options.name;
         let reason = loss.label();
-        self.metrics.lost(loss);
+        self.losses.count_in_metrics(loss);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {
             report(move || tracing::warn!(name, reason, left_out, "lock lost"));
         }

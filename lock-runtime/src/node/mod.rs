@@ -36,7 +36,7 @@ pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
 pub(crate) use redis::keys::{
     MAX_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
 };
-pub(crate) use reply::{Receive, ReplyTo};
+pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, KeptRecord, MAX_AHEAD, Order, Record, RecordValidity, TOKEN_LIMIT, latest,
@@ -65,7 +65,8 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
 
     /// Sends a request without waiting. `reply` receives exactly one response or error by the request's deadline. A
     /// request that [counts late](NodeCommand::counts_late) instead [reports the timeout](ReplyTo::report_timeout), and
-    /// can take until its [last deadline](NodeCommand::last_deadline) or until the connection closes.
+    /// can take until its [last deadline](NodeCommand::last_deadline) or until the connection closes. A renewal or
+    /// release also [reports a missing lock](ReplyTo::report_missing_lock).
     ///
     /// Requests for one key on one connection execute in the order they were sent, so a release finds the lock that an
     /// earlier request took.
@@ -409,6 +410,31 @@ pub(crate) mod testing {
             record: None,
         };
         NodeCommand::new(owner, action, Deadline::within(TIMEOUT))
+    }
+
+    /// Like [`ask`], and also returns whether the node reported a missing lock.
+    pub(crate) async fn ask_if_missing(
+        node: &dyn Node,
+        request: &Arc<NodeCommand>,
+    ) -> (Result<Answer, NodeError>, bool) {
+        #[derive(Default)]
+        struct Flag(std::sync::OnceLock<()>);
+
+        impl Receive for Flag {
+            fn receive(self: Arc<Self>, _: usize, _: Result<Answer, NodeError>) {}
+
+            fn receive_missing_lock(&self, _: usize) {
+                self.0.set(()).expect("only one report");
+            }
+        }
+
+        let flag = Arc::new(Flag::default());
+        let (reply, answer) = ReplyTo::new(Arc::<Flag>::clone(&flag), 0).relay().future();
+        node.send(request, reply);
+        (
+            answer.await.expect("each request is answered"),
+            flag.0.get().is_some(),
+        )
     }
 
     pub(crate) async fn ask(

@@ -18,6 +18,8 @@ pub(crate) struct Ownership {
     pub(crate) key: Arc<str>,
     pub(crate) token: Token,
     pub(crate) sent_to: SentSet,
+    /// A bit set of the nodes that have been sent more than one release.
+    repeated_releases: AtomicU64,
     /// Whether a renewal found a different value under the key, such as the tombstone of a forced release.
     pub(super) was_replaced: AtomicBool,
     /// Set if the caller expects the lock to be busy and wants to learn its remaining TTL.
@@ -34,10 +36,20 @@ impl Ownership {
             key,
             token,
             sent_to: SentSet::default(),
+            repeated_releases: AtomicU64::new(0),
             was_replaced: AtomicBool::new(false),
             remaining: OnceLock::new(),
             result_limit: OnceLock::new(),
         })
+    }
+
+    pub(crate) fn record_repeated_release(&self, node: usize) {
+        self.repeated_releases.fetch_or(1 << node, Ordering::AcqRel);
+    }
+
+    /// Whether another release may have overtaken the first one, which happens if that is redirected or gets `NOSCRIPT`.
+    pub(crate) fn has_repeated_release(&self, node: usize) -> bool {
+        self.repeated_releases.load(Ordering::Acquire) & (1 << node) != 0
     }
 }
 
@@ -249,6 +261,10 @@ impl NodeCommand {
                 Instant::now() < *until && self.owner.sent_to.mark(node),
                 "the lease has ended",
             ),
+            Action::Release { is_retry: true, .. } => {
+                self.owner.record_repeated_release(node);
+                return Ok(());
+            }
             Action::RaiseFence(_)
             | Action::Release { .. }
             | Action::ReadOwner

@@ -13,7 +13,7 @@ use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
 use super::stored::Found;
-use super::{AcquireRequest, Quorum};
+use super::{AcquireRequest, MissingVotes, Quorum};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Fence, Kept, KeptResult, Ownership, Token};
@@ -36,6 +36,8 @@ pub(crate) struct Grant {
     pub(crate) was_granted: bool,
     /// The metrics of the function that releases the lock, unless the lease was lost first.
     pub(crate) released_by: Option<CallMetrics>,
+    /// Set if the release ends a valid lease, and must therefore find the lock.
+    pub(crate) missing: Option<Box<MissingVotes>>,
     /// Whether the call has asked not to wait for the release.
     pub(crate) releases_in_background: bool,
     /// How many times the lock was handed over within this process.
@@ -77,6 +79,7 @@ impl Grant {
             keep_until: None,
             was_granted: false,
             released_by: None,
+            missing: None,
             releases_in_background: false,
             handovers: 0,
             found: Found::Nothing,
@@ -181,6 +184,7 @@ impl Grant {
             keep_until: self.keep_until,
             was_granted: self.was_granted,
             released_by: self.released_by.take(),
+            missing: self.missing.take(),
             success: self.success.take(),
         });
         if self.releases_in_background {

@@ -1,15 +1,15 @@
 //! Renews a lock on the nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::task::coop::unconstrained;
 use tokio::time::timeout_at;
 
-use super::Quorum;
 use super::admission::{Priority, Slot};
-use super::replies::{Inbox, IsDecided, Reply, decide};
+use super::replies::{Collector, Inbox, Reply, decide};
 use super::rules::votes::Decision;
+use super::{MissingVotes, Quorum};
 use crate::error::{NodeVote, Vote};
 use crate::node::{Action, Answer, Fence, Lag, NodeCommand, Ownership, ShardId};
 
@@ -42,7 +42,26 @@ pub(crate) struct RenewalRound {
     renewal: Renewal,
     request: Arc<NodeCommand>,
     sent: Instant,
-    inbox: Arc<Inbox<IsDecided>>,
+    inbox: Arc<Inbox<RenewalCollector>>,
+}
+
+#[derive(Debug)]
+struct RenewalCollector {
+    /// Weak, so that a pending response does not keep a dropped manager alive.
+    quorum: Weak<Quorum>,
+    missing: Option<MissingVotes>,
+}
+
+impl Collector for RenewalCollector {
+    fn is_enough(&self, replies: &[Reply]) -> bool {
+        decide(replies).is_some()
+    }
+
+    fn lock_is_missing(&self, node: usize) {
+        if let (Some(missing), Some(quorum)) = (&self.missing, self.quorum.upgrade()) {
+            missing.add(&quorum, node);
+        }
+    }
 }
 
 impl Renewal {
@@ -50,7 +69,12 @@ impl Renewal {
     ///
     /// Admission control may delay the request until `send_by`. `until` is the lease's current deadline, after which no
     /// request is sent.
-    pub(crate) async fn run(self, send_by: Option<Instant>, until: Instant) -> RenewalRound {
+    pub(crate) async fn run(
+        self,
+        send_by: Option<Instant>,
+        until: Instant,
+        missing: Option<MissingVotes>,
+    ) -> RenewalRound {
         let slot = self.slot(send_by).await;
         let quorum = &self.quorum;
         let sent = quorum.runtime.now();
@@ -60,8 +84,11 @@ impl Renewal {
             until: until.into(),
         };
         let request = NodeCommand::new(&self.owner, action, quorum.deadline());
-        let is_enough: IsDecided = |replies| decide(replies).is_some();
-        let inbox = Inbox::new(quorum.nodes.len(), is_enough);
+        let collector = RenewalCollector {
+            quorum: Arc::downgrade(quorum),
+            missing,
+        };
+        let inbox = Inbox::new(quorum.nodes.len(), collector);
         inbox.send(&quorum.nodes, &request, |_, _| true);
         // All renewals share one task, and would otherwise exhaust its cooperative scheduling budget.
         let _ = unconstrained(timeout_at(request.deadline.at(), inbox.wait_for_decision())).await;

@@ -67,6 +67,9 @@ pub(super) trait Collector: Send + Sync + Sized + 'static {
     /// Called with each node's response, error or timeout, before it is stored. A late response is not passed on.
     fn received(&self, _node: usize, _answer: &Result<Answer, NodeError>) {}
 
+    /// Called for a node that [lacks the lock](ReplyTo::report_missing_lock), even if its response is late.
+    fn lock_is_missing(&self, _node: usize) {}
+
     /// Called once every contacted node has responded, failed or timed out.
     fn all_answered(_: &Arc<Inbox<Self>>) {}
 }
@@ -266,6 +269,10 @@ impl<C: Collector> Receive for Inbox<C> {
 
     fn receive_timeout(self: Arc<Self>, node: usize, timeout: NodeError) {
         self.store(node, Err(timeout), true);
+    }
+
+    fn receive_missing_lock(&self, node: usize) {
+        self.collector.lock_is_missing(node);
     }
 
     fn receive_late(self: Arc<Self>, node: usize, answer: Result<Answer, NodeError>) {

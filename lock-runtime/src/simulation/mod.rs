@@ -351,3 +351,9 @@ fn a_force_release_that_does_nothing_is_detected() {
 fn keys_that_never_expire_are_detected() {
     assert_detected(Mutant::KeysNeverExpire, 0..50, "still exists");
 }
+
+#[test]
+fn false_reports_of_a_vanished_lock_are_detected() {
+    assert_detected(Mutant::ReleasesRunTwice, 0..20, "a vanished lock");
+    assert_detected(Mutant::RestartedNodesVote, 0..400, "a vanished lock");
+}

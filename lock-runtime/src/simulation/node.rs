@@ -123,18 +123,26 @@ impl SimulatedNode {
         }
     }
 
+    /// Returns the response, and uses `reply` only to report a missing lock.
     async fn execute(
         &self,
         request: &Arc<NodeCommand>,
-        position: usize,
+        reply: ReplyTo,
     ) -> Result<Answer, NodeError> {
         let incarnation = self.connect().await?;
         self.pipeline().check_sendable(request)?;
         if matches!(request.action, Action::Acquire { .. } | Action::ReadOwner) {
             self.check_vote(incarnation)?;
         }
-        request.begin_send(position)?;
-        let answer = match self.ask(ServerRequest::Lock(Arc::clone(request))).await? {
+        request.begin_send(reply.node())?;
+        let mut response = self.ask(ServerRequest::Lock(Arc::clone(request))).await?;
+        if let ServerAnswer::WithoutLock(answer) = response {
+            if self.check_vote(incarnation).is_ok() {
+                reply.report_missing_lock();
+            }
+            response = *answer;
+        }
+        let answer = match response {
             ServerAnswer::Lock(answer) => answer,
             other => unexpected(&other),
         };
@@ -189,7 +197,7 @@ impl Node for SimulatedNode {
         let node = self.clone();
         let request = Arc::clone(request);
         let execution = async move {
-            let mut answer = pin!(node.execute(&request, reply.node()));
+            let mut answer = pin!(node.execute(&request, reply.relay().future().0));
             let answer = match timeout_at(request.deadline.at(), &mut answer).await {
                 Ok(answer) => answer,
                 Err(_) if request.counts_late() => {

@@ -73,6 +73,8 @@ pub(super) enum Mutant {
     /// The nodes' clocks run about 10% fast, which exceeds the drift allowance.
     ClocksRunFast,
     ReleasesDoNothing,
+    /// A node executes each release twice, and sends the second response, as if a resent release were counted.
+    ReleasesRunTwice,
     /// A release with any token deletes the lock.
     ReleasesIgnoreTheOwner,
     KeysNeverExpire,

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::clock::Clock;
 use super::scenario::{Mutant, OWN_KEY_PREFIX, Scenario};
+use crate::node::testing::ask_if_missing;
 use crate::node::{
     Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, KeyState, MemoryNode, Node,
     NodeCommand, NodeError, Ownership, Pending, ReplyTo, Token,
@@ -67,6 +68,8 @@ pub(super) type AnswerResult = Result<ServerAnswer, NodeError>;
 #[derive(Clone, Debug)]
 pub(super) enum ServerAnswer {
     Lock(Answer),
+    /// The response to a renewal or release that did not find the caller's lock.
+    WithoutLock(Box<Self>),
     Holder(Option<Holder>),
     Taken(Vec<Option<Duration>>),
     State(Box<KeyState>),
@@ -88,6 +91,7 @@ impl ServerAnswer {
             Self::Lock(Answer::Marked(_)) => "marked",
             Self::Lock(Answer::Released { .. }) => "released",
             Self::Lock(Answer::NotOurs) => "not ours",
+            Self::WithoutLock(answer) => answer.name(),
             Self::Holder(Some(_)) => "has a holder",
             Self::Holder(None) => "has no holder",
             Self::Taken(_) => "taken",
@@ -143,6 +147,8 @@ pub(super) struct Server {
     changed: Option<Arc<str>>,
     /// Whether the last request delivered a record or result while no other owner held the lock.
     record_delivered: bool,
+    /// Whether the last request reported a missing lock.
+    lock_was_missing: bool,
     /// A write of a record or result that `Mutant::RecordsAreLate` delays until after the next request of another
     /// owner.
     late_record: Option<Arc<NodeCommand>>,
@@ -161,6 +167,7 @@ impl Server {
             subscriptions: BTreeSet::new(),
             changed: None,
             record_delivered: false,
+            lock_was_missing: false,
             late_record: None,
         }
     }
@@ -299,7 +306,16 @@ impl Server {
         // would reject such a request, so the request gets a new `Ownership`.
         let owner = Ownership::new(Arc::clone(key), token.clone());
         let late_record = self.late_record.take_if(|late| late.owner.token != token);
-        let mut answer = self.ask_memory(&NodeCommand::new(&owner, action, no_wait()))?;
+        let command = NodeCommand::new(&owner, action, no_wait());
+        if self.scenario.has(Mutant::ReleasesRunTwice)
+            && matches!(request.action, Action::Release { .. })
+        {
+            self.ask_memory(&command)?;
+        }
+        let response = ask_if_missing(&*self.memory, &command).now_or_never();
+        let (answer, lock_was_missing) = response.expect("a memory node answers at once");
+        self.lock_was_missing = lock_was_missing;
+        let mut answer = answer?;
         if let Some(late) = late_record {
             self.ask_memory(&late)?;
         }
@@ -427,6 +443,14 @@ impl Server {
     /// that flag.
     pub(super) fn take_record_delivered(&mut self) -> bool {
         std::mem::take(&mut self.record_delivered)
+    }
+
+    /// Adds the last request's report of a missing lock to its response.
+    pub(super) fn with_missing_lock(&mut self, answer: AnswerResult) -> AnswerResult {
+        if std::mem::take(&mut self.lock_was_missing) {
+            return answer.map(Box::new).map(ServerAnswer::WithoutLock);
+        }
+        answer
     }
 
     fn ask_memory(&self, request: &Arc<NodeCommand>) -> Result<Answer, NodeError> {

@@ -13,6 +13,7 @@ use super::server::{AnswerResult, Server, ServerAnswer, ServerRequest, ServerTim
 use super::workload;
 use crate::node::Kept;
 use crate::node::{Action, Answer};
+use crate::telemetry::VANISHED;
 use crate::util::random;
 
 #[derive(Debug)]
@@ -227,7 +228,7 @@ impl World {
         for subscription in server.take_notifications(client) {
             network.send_notification(now, node, subscription);
         }
-        answer
+        server.with_missing_lock(answer)
     }
 
     fn end(mut self) -> Outcome {
@@ -251,6 +252,11 @@ impl World {
             recorder.violations.push(violation);
         }
         recorder.check_guarantees(&scenario);
+        let reports = VANISHED.take();
+        if reports > 0 && scenario.is_within_drift {
+            let violation = format!("{reports} calls reported a vanished lock");
+            recorder.violations.push(violation);
+        }
         for (number, client) in self.clients.into_iter().enumerate() {
             let tasks = client.end();
             if tasks > 0 {

@@ -109,7 +109,8 @@ labels! {
     Loss {
         Expired = "expired",
         MaxHold = "max_hold",
-        /// Another client took the lock or claimed its database rows, or an operator released it by force.
+        /// The lock vanished from the nodes, another client took it or claimed its database rows, or an operator released
+        /// it by force.
         Taken = "taken",
         /// The task that renews the lock has ended.
         RenewerGone = "renewer",

@@ -8,7 +8,7 @@ use crate::util::mutex::Locked;
 use std::cell::Cell;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -44,6 +44,11 @@ pub(crate) fn report(report: impl FnOnce() + Send + 'static) {
     } else {
         report();
     }
+}
+
+/// Blocks until the reports that are queued now have run, for at most `timeout`.
+pub(crate) fn flush_reports(timeout: Duration) {
+    REPORTS.flush(timeout);
 }
 
 struct Reporter {
@@ -100,6 +105,12 @@ impl Reporter {
                 }
             }
         }
+    }
+
+    fn flush(&'static self, timeout: Duration) {
+        let (pending, flushed) = mpsc::channel::<()>();
+        self.push(Box::new(move || drop(pending)));
+        let _ = flushed.recv_timeout(timeout);
     }
 
     fn run(&self) {
@@ -160,6 +171,7 @@ mod tests {
             let _ = blocked.recv();
         }));
         assert_eq!(is_done.recv_timeout(TIMEOUT), Ok(0));
+        REPORTS.flush(Duration::from_millis(1));
         REPORTS.push(Box::new(|| panic!("a recorder may panic")));
         let reported = done.clone();
         REPORTS.push(Box::new(move || {
@@ -179,7 +191,8 @@ mod tests {
         REPORTS.push(Box::new(move || {
             done.send(2).expect("the receiver is alive");
         }));
-        assert_eq!(is_done.recv_timeout(TIMEOUT), Ok(2));
+        REPORTS.flush(TIMEOUT);
+        assert_eq!(is_done.try_recv(), Ok(2));
     }
 
     #[test]

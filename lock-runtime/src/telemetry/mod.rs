@@ -3,6 +3,7 @@
 mod labels;
 mod log_thread;
 mod log_throttle;
+mod losses;
 #[cfg(any(feature = "metrics", feature = "metrics-025"))]
 mod metrics;
 #[cfg(not(any(feature = "metrics", feature = "metrics-025")))]
@@ -20,8 +21,13 @@ pub(crate) use labels::{
     AcquisitionOutcome, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
     ResultOutcome, TransactionOutcome,
 };
-pub(crate) use log_thread::{is_renewing_thread, queue_reports_on_this_thread, report};
+pub(crate) use log_thread::{
+    flush_reports, is_renewing_thread, queue_reports_on_this_thread, report,
+};
 pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES, STUCK_LINES};
+pub(crate) use losses::CallLosses;
+#[cfg(test)]
+pub(crate) use losses::VANISHED;
 pub(crate) use metrics::{
     CallMetrics, Meters, NodeMeter, WaitingCall, count_attempt, count_refused, watch,
 };

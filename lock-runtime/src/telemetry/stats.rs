@@ -36,7 +36,8 @@ counters! {
     no_quorum,
     /// Split votes, in which concurrent callers competed and none initially reached a quorum.
     split_votes,
-    /// Locks that were lost before their release, other than by a shutdown.
+    /// Calls that lost a lock before its release, other than by a shutdown. Each counts once. This includes a call that
+    /// succeeded although its lock had vanished from a majority of the nodes.
     lost,
     /// Functions and leases stopped at the end of a shutdown's grace period.
     stopped,

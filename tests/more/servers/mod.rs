@@ -13,6 +13,7 @@ mod promotion;
 mod replicas;
 mod sentinel;
 mod tls;
+mod vanished;
 
 use lock_runtime::{LockManager, NodeSpec};
 use lock_tests::{DEADLINE, eventually_async};

@@ -11,3 +11,4 @@ mod pause;
 mod renewal;
 mod shutdown;
 mod ttl_and_wait;
+mod vanished;

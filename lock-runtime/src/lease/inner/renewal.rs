@@ -31,11 +31,9 @@ impl LeaseInner {
     ///
     /// Admission control may delay the requests until `send_by`.
     pub(crate) async fn renew(self: &Arc<Self>, send_by: Option<Instant>) -> bool {
-        let Ok(left) = self.left_for_renewer() else {
+        let Some(until) = self.deadline() else {
             return true;
         };
-        let now = self.quorum.runtime.now();
-        let until = now.checked_add(left).unwrap_or(now);
         let renewals: Vec<_> = {
             let state = self.state();
             let grants = state.grants.iter();
@@ -43,7 +41,7 @@ impl LeaseInner {
         };
         let renewals = renewals.into_iter().map(|mut renewal| {
             renewal.is_optional = self.options.redis_is_optional;
-            renewal.run(send_by, until)
+            renewal.run(send_by, until, self.missing_votes(until))
         });
         let limit = self.max_concurrent_renewals();
         // Prefer `join_all`, which polls a few futures directly. `buffer_unordered` wakes itself, which makes the renewer

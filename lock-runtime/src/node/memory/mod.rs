@@ -154,11 +154,27 @@ impl MemoryNode {
         }))
     }
 
-    fn execute(&self, request: &NodeCommand, position: usize) -> Result<Answer, NodeError> {
-        let Ownership { key, token, .. } = &*request.owner;
-        let mut state = self.state()?;
+    fn respond(&self, request: &NodeCommand, reply: &ReplyTo) -> Result<Answer, NodeError> {
+        let state = self.state()?;
         // The state mutex is held, so no release can run between this check and the request's execution.
-        request.begin_send(position)?;
+        request.begin_send(reply.node())?;
+        let is_missing = matches!(
+            request.action,
+            Action::Renew { .. } | Action::Release { .. }
+        ) && state.lacks_lock_of(&request.owner);
+        let answer = self.execute(state, request);
+        if is_missing {
+            reply.report_missing_lock();
+        }
+        answer
+    }
+
+    fn execute(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        request: &NodeCommand,
+    ) -> Result<Answer, NodeError> {
+        let Ownership { key, token, .. } = &*request.owner;
         let owner = state.locks.get(key);
         let is_ours = owner.is_some_and(|owner| token.is(&owner.0));
         let other = owner.filter(|_| !is_ours).cloned();
@@ -273,7 +289,7 @@ impl Node for MemoryNode {
     }
 
     fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
-        let answer = self.execute(request, reply.node());
+        let answer = self.respond(request, &reply);
         reply.send(answer);
     }
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::is_tombstone_of;
 use crate::node::{
     Answer, Fence, ForceReleaseRequest, Holder, KeptMark, KeptRecord, KeptResult, LockOwner,
-    NodeError, Record,
+    NodeError, Ownership, Record,
 };
 use crate::token::FORCED;
 use crate::util::time;
@@ -30,6 +31,12 @@ impl State {
             owner: owner.clone(),
             remaining: Some(expires.saturating_duration_since(Instant::now())),
         })
+    }
+
+    /// Whether the key has neither this owner's lock nor its tombstone.
+    pub(super) fn lacks_lock_of(&self, Ownership { key, token, .. }: &Ownership) -> bool {
+        let owner = self.locks.get(key);
+        !owner.is_some_and(|owner| token.is(&owner.0) || is_tombstone_of(owner, token))
     }
 
     /// Replaces the lock's owner with a tombstone for at least the lock's remaining TTL. Returns the previous holder.

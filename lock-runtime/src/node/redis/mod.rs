@@ -46,8 +46,8 @@ use tokio::time::{Instant, timeout_at};
 use super::connect_error::ConnectError;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Health, Holder, KeyState, Lag, Node,
-    NodeCommand, NodeError, Pending, RefusalKind, ReplyTo, Scan, ShardId, Survey, VotingState,
-    WaiterId, Watched,
+    NodeCommand, NodeError, Pending, RefusalKind, Relay, ReplyTo, Scan, ShardId, Survey,
+    VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
 use admin::facts::{Diagnosis, ServerFound};
@@ -139,7 +139,7 @@ fn is_majority(slots: usize) -> bool {
 async fn send_routed(
     servers: &Servers,
     mut request: Arc<NodeCommand>,
-    node: usize,
+    relay: Relay,
 ) -> Result<Answer, NodeError> {
     let deadline = request.deadline;
     let mut route = servers.route(&request.owner.key, request.undoes_earlier_request());
@@ -149,7 +149,7 @@ async fn send_routed(
     let mut declares_waiters = true;
     loop {
         let (server, is_asking) = route.server(deadline).await?;
-        let (reply, answer) = ReplyTo::future(node);
+        let (reply, answer) = relay.future();
         server.request(QueuedRequest {
             request: Arc::clone(&request),
             reply,
@@ -236,7 +236,7 @@ impl Node for RedisNode {
                 let meter = Arc::clone(&self.config.meter);
                 self.config.drivers.spawn(async move {
                     let mut routed =
-                        pin!(send_routed(&servers, Arc::clone(&request), reply.node()));
+                        pin!(send_routed(&servers, Arc::clone(&request), reply.relay()));
                     let in_time = timeout_at(request.deadline.at(), &mut routed).await;
                     let is_late = in_time.is_err();
                     let mut answer = in_time.unwrap_or_else(|_| Err(request.deadline.missed()));

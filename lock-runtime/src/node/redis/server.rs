@@ -8,7 +8,7 @@ use redis::{Cmd, Pipeline, RedisConnectionInfo, RedisError, Value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::commands::{Form, Pair, command_for};
+use super::commands::{Form, Pair, command_for, take_missing_flag};
 use super::config::ServerConfig;
 use super::connection::{
     Address, Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, text, without_password,
@@ -397,7 +397,12 @@ impl ReadAnswer for Server {
             Err(NodeError::Failed(Failure::Silent, _)) => self.round_trips.record_timeout(),
             Err(_) => {}
         }
-        let answer = answer.and_then(|answer| self.read_answer(&request.request, answer));
+        let answer = answer.and_then(|mut answer| {
+            if take_missing_flag(&request.request, &mut answer) && self.guard.votes().is_ok() {
+                request.reply.report_missing_lock();
+            }
+            self.read_answer(&request.request, answer)
+        });
         if let Err(error) = &answer
             && error
                 .refusal()

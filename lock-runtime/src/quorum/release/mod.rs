@@ -31,10 +31,10 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 use tokio::time::timeout;
 
-use super::Quorum;
 use super::admission::{Priority, Slot};
 use super::replies::{Collector, Inbox, Reply, count};
 use super::rules::votes::majority;
+use super::{MissingVotes, Quorum};
 use crate::error::{NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{Action, Answer, NodeCommand, NodeError, Ownership};
@@ -98,6 +98,7 @@ pub(super) struct Releasing {
     pub(super) was_granted: bool,
     /// The metrics in which to count this release if it is not confirmed.
     pub(super) released_by: Option<CallMetrics>,
+    pub(super) missing: Option<Box<MissingVotes>>,
     /// The last-run record or result to store. It goes to all nodes, including those that did not grant the lock.
     pub(super) success: Option<Box<Success>>,
 }
@@ -231,6 +232,15 @@ impl Collector for ReleaseCollector {
         }
     }
 
+    fn lock_is_missing(&self, node: usize) {
+        let releasing = &self.releasing;
+        if let Some(missing) = &releasing.missing
+            && !releasing.owner.has_repeated_release(node)
+        {
+            missing.add(&releasing.quorum, node);
+        }
+    }
+
     fn all_answered(inbox: &Arc<Inbox<Self>>) {
         inbox.collector.free_slot(false);
         Self::end_wait(inbox);
@@ -345,7 +355,8 @@ impl Releasing {
     }
 
     /// A copy that a server is sent even while it is behind, unlike an ordinary retry.
-    fn urgent_copy(&self) -> Arc<NodeCommand> {
+    fn urgent_copy(&self, node: usize) -> Arc<NodeCommand> {
+        self.owner.record_repeated_release(node);
         NodeCommand::new(&self.owner, self.action(false), self.quorum.deadline())
     }
 

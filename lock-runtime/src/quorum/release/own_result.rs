@@ -5,6 +5,16 @@ use std::sync::Arc;
 use super::{Release, ReleaseCollector, Releasing};
 use crate::quorum::replies::Inbox;
 
+impl Release {
+    /// Records that a later proposal of the result may free the lock before this release arrives.
+    pub(in crate::quorum) fn supersede(&self) {
+        let Releasing { quorum, owner, .. } = &self.0.collector.releasing;
+        for node in 0..quorum.nodes.len() {
+            owner.record_repeated_release(node);
+        }
+    }
+}
+
 /// Postpones the release's retries until it is dropped.
 #[derive(Debug)]
 pub(in crate::quorum) struct LateWait(Arc<Inbox<ReleaseCollector>>);

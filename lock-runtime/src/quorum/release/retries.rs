@@ -309,7 +309,7 @@ impl Task {
                     retry
                         .urgent_copies
                         .fetch_or(1 << self.node, Ordering::Relaxed);
-                    releasing.urgent_copy()
+                    releasing.urgent_copy(self.node)
                 } else {
                     releasing.request(true)
                 };

@@ -259,6 +259,7 @@ impl Storing {
         if self.request.held_as.is_some()
             && let Ok(mut grant) = Grant::new(&self.quorum, &self.request)
         {
+            self.first.release.supersede();
             grant.owner.sent_to.fill();
             grant.was_granted = true;
             grant.store_on_release(Kept::Result(KeptResult {
@@ -288,11 +289,15 @@ impl Storing {
 
     async fn propose(&mut self) -> Result<KeptResult, NotAcquired> {
         let KeptResult { content, left, .. } = &self.first.result;
-        let grant = self
+        let attempt = self
             .quorum
             .attempt(&self.request, Strategy::AllAtOnce)
-            .await?;
-        let mut written = grant.settle().await?.write_own(Arc::clone(content), *left);
+            .await;
+        self.first.release.supersede();
+        let mut written = attempt?
+            .settle()
+            .await?
+            .write_own(Arc::clone(content), *left);
         self.request.result_token = Some(written.result.token);
         Ok(written.confirmed().await?)
     }

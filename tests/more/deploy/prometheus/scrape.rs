@@ -16,6 +16,8 @@ use tokio::net::TcpStream;
 /// The key of the lock for [`ORDER`].
 const KEY: &str = "product:9921";
 
+const VOTES: &str = "lock-runtime:votes";
+
 const ORDER: &str = r#"{"product_id": 9921, "user_id": 7}"#;
 
 const ORDER_OF_UNKNOWN_PRODUCT: &str = r#"{"product_id": 1, "user_id": 7}"#;
@@ -217,6 +219,28 @@ impl Deployment {
             .await;
     }
 
+    /// All nodes are flushed during an order to each process, and both orders succeed.
+    async fn flush_the_nodes(&mut self) {
+        for service in &self.services {
+            self.fleet.assert_no_keys(KEY).await;
+            self.database.lock().await;
+            let order = service.send_order().await;
+            self.wait_until_locked().await;
+            for node in self.fleet.servers() {
+                // Without its voting record, a new node would abstain after the next reconnect.
+                let vote = node.get(VOTES).expect("the node votes");
+                node.flush();
+                node.command::<()>(&["SET", VOTES, &vote]);
+            }
+            self.database.unlock().await;
+            assert_eq!(answer(order).await.status, 200);
+        }
+        self.wait_for_series(
+            r#"ALERTS{alertname="LockLost", reason="taken", alertstate="firing"}"#,
+        )
+        .await;
+    }
+
     /// Another client overwrites the lock of a running order.
     async fn lose_a_lock(&mut self) {
         let [_, second] = &self.services;
@@ -231,10 +255,8 @@ impl Deployment {
         for node in self.fleet.servers() {
             node.command::<()>(&["DEL", KEY]);
         }
-        self.wait_for_series(
-            r#"ALERTS{alertname="LockLost", reason="taken", alertstate="firing"}"#,
-        )
-        .await;
+        // Each order counts once. The flushed order with `redis = optional` does not count.
+        self.wait_for_series("sum(lock_losses_total) == 2").await;
     }
 
     /// Three of five nodes hang during an order. Its release is not confirmed, and new orders that depend on Redis fail.
@@ -395,6 +417,7 @@ mod heavy {
         deployment.sell().await;
         deployment.check_metrics_page().await;
         deployment.renew_a_lock().await;
+        deployment.flush_the_nodes().await;
         deployment.lose_a_lock().await;
         deployment.lose_the_quorum().await;
         deployment.restart_a_node().await;

@@ -367,6 +367,19 @@ impl Fault {
         self
     }
 
+    /// Whether a faulty majority votes and responds without the holder's lock, which the holder must report.
+    pub(crate) fn is_reported(&self, phase: Phase, nodes: usize) -> bool {
+        let removes_lock = match self.kind {
+            FaultKind::Overwritten
+            | FaultKind::Deleted
+            | FaultKind::FlushAll
+            | FaultKind::Evict => true,
+            FaultKind::Restart => nodes == 1,
+            _ => false,
+        };
+        removes_lock && matches!(phase, Phase::Holding | Phase::Releasing)
+    }
+
     /// The reasons that the tested version of Redis gives.
     pub(crate) fn current_reasons(&self) -> Reasons {
         match self.reasons_redis_6 {

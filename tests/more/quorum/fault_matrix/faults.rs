@@ -102,7 +102,7 @@ const NO_ANSWER: Reasons = Reasons {
 
 const NOT_REDIS: &str = "the answer is not from a Redis server";
 
-/// A renewal writes a deleted key again, but a release reports it.
+/// A renewal writes a deleted key again, but a release fails.
 const KEY_DELETED: Outcomes = Outcomes {
     releasing: NotOwner,
     ..Outcomes::WORKS

@@ -3,7 +3,7 @@
 //! `FAULTS=overwrite` writes the page anew. Without it, the test only checks that the page agrees with the table.
 
 use crate::quorum::fault_matrix::fault::{
-    Fault, MAX_TTL, NODE_TIMEOUT, Phase, TOLERANCE, TTL, WAIT,
+    Fault, MAX_TTL, NODE_TIMEOUT, Outcome, Phase, TOLERANCE, TTL, WAIT,
 };
 use crate::quorum::fault_matrix::faults::FAULTS;
 use std::fmt::Write;
@@ -29,6 +29,7 @@ fn page() -> String {
 - No call hangs, and no lock is left behind. The process recovers without a restart, as the last column shows.
 
 If a running server **deletes** a lock, the next renewal restores it. Until then, [two functions may run](guarantees.md#conditions-for-mutual-exclusion).
+*Reported* means that the holder [logs an error and counts a loss](guarantees.md#when-redis-loses-a-lock).
 
 *Connecting* means that the failure began before the process started. *Waiting* means that another caller holds the lock, and then releases it.
 
@@ -61,9 +62,18 @@ fn rows() -> Vec<(String, Vec<&'static str>)> {
 
 fn outcome(fault: &Fault, phase: Phase) -> String {
     let (majority, single_node) = (fault.majority.of(phase), fault.single_node.of(phase));
-    let mut text = majority.text().to_owned();
-    if single_node != majority {
-        text = format!("{text}; a single node: {}", single_node.text());
+    let describe = |outcome: Outcome, nodes| {
+        let report = if fault.is_reported(phase, nodes) {
+            ", reported"
+        } else {
+            ""
+        };
+        format!("{}{report}", outcome.text())
+    };
+    let mut text = describe(majority, 3);
+    let on_single_node = describe(single_node, 1);
+    if on_single_node != text {
+        text = format!("{text}; a single node: {on_single_node}");
     }
     match fault.redis_6.map(|outcomes| outcomes.of(phase)) {
         Some(redis_6) if redis_6 != majority => format!("{text}; Redis 6.2: {}", redis_6.text()),

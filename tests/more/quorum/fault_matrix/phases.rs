@@ -89,7 +89,7 @@ pub(crate) async fn acquiring<'a>(case: &TestCase<'a>) -> Finished<'a> {
 }
 
 async fn acquire(case: &TestCase<'_>, manager: &LockManager, started: Instant) -> PhaseResult {
-    let acquired = manager.lock(case.key()).ttl(MAX_TTL).acquire().await;
+    let acquired = case.request(manager).ttl(MAX_TTL).acquire().await;
     let result = PhaseResult::of(&acquired, started.elapsed());
     extend_and_release(case, acquired).await;
     result
@@ -115,7 +115,8 @@ pub(crate) async fn holding<'a>(case: &TestCase<'a>) -> Finished<'a> {
     // A late renewal needs more time than the short TTL leaves on a busy machine.
     let survives_fault = case.expected() == Outcome::Works && !case.is_minority();
     let ttl = if survives_fault { MAX_TTL } else { TTL };
-    let request = manager.lock(case.key()).ttl(ttl).wait(DEADLINE);
+    let request = case.request(&manager).ttl(ttl).wait(DEADLINE);
+    let requested = Instant::now();
     let mut call = tokio::spawn(request.run(|lease| async move {
         send_lease
             .send(Arc::clone(&lease))
@@ -137,6 +138,9 @@ pub(crate) async fn holding<'a>(case: &TestCase<'a>) -> Finished<'a> {
     let lease = lease.await.expect("acquire failed");
     wait_until_on_all_nodes(case).await;
     let broken_nodes = case.break_nodes().await;
+    if survives_fault && case.expects_report() && requested.elapsed() > ttl / 4 {
+        delete_until_counted(case, &manager).await;
+    }
     let started = Instant::now();
     // Only a renewal that was sent after the fault can make the lease last until then. The library subtracts the clock
     // drift.
@@ -160,9 +164,23 @@ pub(crate) async fn holding<'a>(case: &TestCase<'a>) -> Finished<'a> {
         returned.unwrap_or_else(|error| panic!("{case}: {error}"));
         PhaseResult::works(took)
     };
-    let lost = u64::from(result.outcome != Outcome::Works);
-    assert_eq!(manager.stats().lost, lost, "{case}");
+    let lost = u64::from(result.outcome != Outcome::Works || case.expects_report());
+    eventually(DEADLINE, &format!("{case}: {lost} losses"), || {
+        manager.stats().lost == lost
+    })
+    .await;
     (result, manager, broken_nodes)
+}
+
+/// On a busy machine, a renewal can restore the lock on one node before the fault has reached the next.
+async fn delete_until_counted(case: &TestCase<'_>, manager: &LockManager) {
+    eventually(DEADLINE, "a renewal finds the lock deleted", || {
+        for server in case.faulty_servers() {
+            server.command::<()>(&["DEL", &case.key()]);
+        }
+        manager.stats().lost > 0
+    })
+    .await;
 }
 
 /// Another client holds the lock. It releases the lock only if the manager is expected to get it.
@@ -177,7 +195,7 @@ pub(crate) async fn waiting<'a>(case: &TestCase<'a>) -> Finished<'a> {
     let bytes_sent = || fleet.proxies().iter().map(Proxy::bytes_to_server);
     let bytes_before: Vec<_> = bytes_sent().collect();
     let started = Instant::now();
-    let waiter = tokio::spawn(manager.lock(&key).ttl(MAX_TTL).wait(wait).acquire());
+    let waiter = tokio::spawn(case.request(&manager).ttl(MAX_TTL).wait(wait).acquire());
     eventually(DEADLINE, "every node has received a request", || {
         let pairs = bytes_sent().zip(&bytes_before);
         pairs.filter(|(now, before)| now > before).count() >= case.usable_nodes()
@@ -219,7 +237,7 @@ pub(crate) async fn releasing<'a>(case: &TestCase<'a>) -> Finished<'a> {
         Err(not_started) => return not_started,
     };
     // Without renewals, the release is the first request after the fault.
-    let request = manager.lock(case.key()).ttl(MAX_TTL).extend(false);
+    let request = case.request(&manager).ttl(MAX_TTL).extend(false);
     let lease = request.wait(DEADLINE).acquire().await;
     let lease = lease.unwrap_or_else(|error| panic!("{case}: acquire failed: {error}"));
     wait_until_on_all_nodes(case).await;
@@ -246,7 +264,7 @@ async fn manager_with_quorum<'a>(case: &TestCase<'a>) -> Result<LockManager, Fin
     if case.has_quorum_before_fault() {
         return Ok(manager);
     }
-    let acquired = manager.lock(case.key()).ttl(MAX_TTL).acquire().await;
+    let acquired = case.request(&manager).ttl(MAX_TTL).acquire().await;
     let mut result = PhaseResult::of(&acquired, Duration::ZERO);
     if result.outcome == Outcome::NoQuorum {
         result.outcome = Outcome::NotStarted;

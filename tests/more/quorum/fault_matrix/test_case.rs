@@ -12,7 +12,7 @@ use crate::quorum::fault_matrix::fault::{
 };
 use crate::quorum::fault_matrix::phases::{self, PhaseResult};
 use futures_util::future::join_all;
-use lock_runtime::{LockManager, LockManagerBuilder, NodeSpec, NodeVote, Tls, Vote};
+use lock_runtime::{LockManager, LockManagerBuilder, LockRequest, NodeSpec, NodeVote, Tls, Vote};
 use lock_tests::version::is_before_7;
 use lock_tests::{
     Certificate, DEADLINE, Fleet, RedisServer, effort, eventually, eventually_async, logs,
@@ -130,6 +130,10 @@ impl<'a> TestCase<'a> {
         format!("matrix:{}:{}", self.phase.name(), self.faulty)
     }
 
+    pub(crate) fn faulty_servers(&self) -> &'a [RedisServer] {
+        &self.fleet.servers()[..self.faulty]
+    }
+
     pub(crate) fn healthy_servers(&self) -> &'a [RedisServer] {
         &self.fleet.servers()[self.faulty..]
     }
@@ -143,6 +147,15 @@ impl<'a> TestCase<'a> {
             _ => fault.majority,
         };
         outcomes.of(self.phase)
+    }
+
+    pub(crate) fn expects_report(&self) -> bool {
+        !self.is_minority() && self.fault.is_reported(self.phase, self.nodes())
+    }
+
+    /// A request for the tested lock, whose log lines name this case.
+    pub(crate) fn request(&self, manager: &LockManager) -> LockRequest {
+        manager.lock(self.key()).name(self.to_string().leak())
     }
 
     /// The number of nodes that work until the fault starts. A wrong URL never works.
@@ -254,6 +267,17 @@ impl<'a> TestCase<'a> {
             assert_no_password(&format!("{manager:?}"));
         }
         self.assert_no_keys().await;
+        self.check_report().await;
+    }
+
+    async fn check_report(&self) {
+        let name = self.to_string();
+        let expected = usize::from(self.expects_report());
+        eventually(DEADLINE, &format!("{self}: {expected} reports"), || {
+            let is_report = |line: &&str| line.contains("lock vanished") && line.contains(&name);
+            logs::captured().lines().filter(is_report).count() == expected
+        })
+        .await;
     }
 
     fn check(&self, result: &PhaseResult) {

@@ -13,6 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::*;
 use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
+use crate::node::testing::ask_if_missing;
 use crate::node::{Content, Fence, KeptRecord, KeptResult, Kind, Order, Record, RecordValidity};
 
 const KEY: &str = "k";
@@ -138,16 +139,20 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 /// Sends `action`, or a forced release if it is `None`. Returns the response and the node's resulting state, with their
-/// times rounded for comparison.
+/// times rounded for comparison, and whether the node reported a missing lock.
 async fn step(
     node: Arc<dyn Node>,
     owner: &Arc<Ownership>,
     action: Option<Action>,
-) -> (Option<Result<Answer, NodeError>>, KeyState) {
+) -> (Option<Result<Answer, NodeError>>, KeyState, bool) {
     let deadline = Deadline::within(HOUR);
     let mut answer = None;
+    let mut is_missing = false;
     if let Some(action) = action {
-        answer = Some(ask(&*node, &NodeCommand::new(owner, action, deadline)).await);
+        let response;
+        (response, is_missing) =
+            ask_if_missing(&*node, &NodeCommand::new(owner, action, deadline)).await;
+        answer = Some(response);
     } else {
         let request = ForceReleaseRequest {
             key: KEY.into(),
@@ -201,7 +206,7 @@ async fn step(
     .into_iter()
     .flatten()
     .for_each(round);
-    (answer, state)
+    (answer, state, is_missing)
 }
 
 fn start() -> (RedisServer, Runtime, Arc<RedisNode>, TestRunner) {
@@ -281,7 +286,7 @@ fn the_script_and_the_client_read_the_same_records() {
             }),
             lookup: Some(Lookup::Job(job)),
         };
-        let (answer, state) = runtime.block_on(step(redis.clone(), &owner(KEY), Some(action)));
+        let (answer, state, _) = runtime.block_on(step(redis.clone(), &owner(KEY), Some(action)));
         let is_unreadable = Record::read(text.as_bytes()).is_err();
         prop_assert_eq!(answer == Some(Ok(Answer::Unreadable)), is_unreadable);
         prop_assert_eq!(state.is_unreadable, is_unreadable);

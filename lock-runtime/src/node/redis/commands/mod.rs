@@ -1,6 +1,7 @@
 //! Builds the Redis commands and script calls for lock requests.
 
 pub(in crate::node) mod encoder;
+mod missing;
 mod pairs;
 pub(in crate::node) mod refusal;
 mod survey;
@@ -14,6 +15,7 @@ use crate::node::{
     Action, Fence, Kept, Lookup, MAX_AHEAD, NodeCommand, RecordValidity, ResultLookup,
 };
 use encoder::Packed;
+pub(super) use missing::take_missing_flag;
 pub(super) use survey::survey;
 pub(super) use watch::watch;
 

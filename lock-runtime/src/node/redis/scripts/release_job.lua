@@ -1,5 +1,5 @@
 -- Stores a last-run record, unless there is a later one, and releases the lock.
--- Returns 0 if the record is not stored, and otherwise the response of shared/free.lua.
+-- Returns 0 if the record is not stored, and otherwise the response of shared/free.lua. It adds `missing` to both.
 local record_key, record, record_ttl = KEYS[2], ARGV[2], ARGV[3]
 local waiters_key = KEYS[3] or ARGV[4]
 
@@ -15,5 +15,6 @@ if not stored or not read_record(stored) or replaces(order_of(record), order_of(
   force_set(record_key, record, record_ttl)
   is_stored = true
 end
-local released = free(redis.call('GET', KEYS[1]), waiters_key)
-return is_stored and released or 0
+local owner = redis.call('GET', KEYS[1])
+local released = free(owner, waiters_key)
+return (is_stored and released or 0) + missing(owner)

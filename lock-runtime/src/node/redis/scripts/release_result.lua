@@ -1,5 +1,6 @@
 -- Stores a result, unless this node has a larger fencing token (the accept rule of Paxos), and releases the lock.
 -- Returns NOT_STORED, or the response of shared/free.lua, plus WITHOUT_VALUE if the memory was too full for the value.
+-- It adds `missing` to each of these.
 local NOT_STORED, WITHOUT_VALUE = 0, 2
 -- A result that needs at most this many bytes is stored without a look at the free memory.
 local SMALL = 1024
@@ -44,6 +45,6 @@ if keeps_lock and owner == caller and stored ~= token then
 end
 local released = free(owner, waiters_key)
 if stored ~= token then
-  return NOT_STORED
+  return NOT_STORED + missing(owner)
 end
-return result == proposed and released or released + WITHOUT_VALUE
+return (result == proposed and released or released + WITHOUT_VALUE) + missing(owner)

@@ -1,7 +1,8 @@
 -- Gives the lock a new TTL if the caller owns it, and takes it again if it is free. Also stores the fencing token of the lock.
--- Returns 1, or the owner of a busy lock.
+-- Returns 1, plus MISSING if the lock was free, or the owner of a busy lock.
 -- KEYS[1] lock, KEYS[2] fencing token, if the lock has one, ARGV[1] owner token, ARGV[2] TTL in milliseconds,
 -- ARGV[3] fencing token, ARGV[4] milliseconds for which the fencing token is stored
+local MISSING = 8
 local owner = redis.call('GET', KEYS[1])
 if owner and owner ~= ARGV[1] then
   return owner
@@ -14,4 +15,4 @@ end
 if KEYS[2] and tonumber(ARGV[3]) >= (tonumber(redis.pcall('GET', KEYS[2]) or '0') or math.huge) then
   redis.call('SET', KEYS[2], ARGV[3], 'PX', ARGV[4])
 end
-return 1
+return owner and 1 or 1 + MISSING
