@@ -31,6 +31,9 @@ use signals::Signals;
 
 pub(crate) use options::Options;
 
+/// How long the exit waits for the report of a lost lock. It is short, because stderr can block.
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Runs the guard or the gate if this process was started in one of those roles. Otherwise returns `None`.
 pub(crate) fn internal_process() -> Option<Result<(), Exit>> {
     let mut arguments = std::env::args_os().skip(1);
@@ -72,6 +75,9 @@ pub(crate) fn main(settings: &Settings, options: Options) -> Result<(), Exit> {
         };
         // Let the release reach slow nodes before the process exits.
         locks.shutdown(Duration::ZERO).await;
+        if locks.stats().lost > 0 {
+            lock_runtime::__private::flush_logs(LOG_TIMEOUT);
+        }
         result
     });
     result.inspect_err(|exit| signals.end_if_interrupted(exit.status))
@@ -162,7 +168,7 @@ fn start_log(options: &Options) {
         (true, false) => {
             all(LevelFilter::INFO).with_target("lock_runtime::config", LevelFilter::WARN)
         }
-        (false, true) => return,
+        (false, true) => all(LevelFilter::OFF),
         // A single run reports its failure in one message, so log only the warnings that this message does not cover.
         (false, false) => all(LevelFilter::OFF)
             .with_target("lock_runtime::node::redis::managed_connection", nodes)
@@ -173,6 +179,8 @@ fn start_log(options: &Options) {
             .with_target("lock_runtime::lease", LevelFilter::WARN)
             .with_target("lock_runtime::lease::", LevelFilter::OFF),
     };
+    // A vanished lock does not change the exit status, so this line is the only sign of it.
+    let filter = filter.with_target("lock_runtime::telemetry::losses", LevelFilter::ERROR);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(false)

@@ -1,6 +1,7 @@
 //! The command ends if its lock is lost, or if `lockctl` or its guard is killed or paused.
 
 use lock_tests::processes::Peer;
+use lock_tests::{DEADLINE, eventually};
 use nix::sys::signal::Signal;
 
 use crate::site::{Site, assert_dies, assert_end, guard_of, is_alive, signal};
@@ -100,5 +101,26 @@ async fn a_job_that_is_stopped_has_failed_even_if_it_exits_with_0() {
             site.assert("$RUN --wait 60s --tick 1 -- echo ran", 0).0,
             "ran\n"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_lock_is_reported_without_changing_the_status() {
+    for (flags, is_renewed) in [
+        ("--ttl 60s", false),
+        ("--ttl 60s --quiet --tick 1", false),
+        ("--ttl 9s --quiet", true),
+    ] {
+        let site = Site::start(1);
+        let mut holder = site.hold(flags).await;
+        let server = &site.fleet.servers()[0];
+        server.flush();
+        if is_renewed {
+            eventually(DEADLINE, "the lock is restored", || server.exists("shop:k")).await;
+        }
+        holder.write_line("");
+        let output = assert_end(&mut holder, 0).await;
+        assert_eq!(output.matches("ERROR").count(), 1, "{flags}: {output}");
+        assert!(output.contains("lock vanished from Redis"), "{output}");
     }
 }
