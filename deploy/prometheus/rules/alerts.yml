@@ -145,7 +145,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.name }} lost its lock while running ({{ $labels.reason }})"
-          description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. Check the data it was changing."
+          description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. With the reason 'taken', Redis may have lost the lock, so two functions may have run even if both succeeded. Check the affected data."
           runbook_url: https://example.com/deploy/runbook.md#locklost
 
       - alert: LockBodyStopped
@@ -190,7 +190,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.job }}: lock releases for {{ $labels.name }} are not being confirmed"
-          description: "More than 1% of releases in the last ten minutes were not confirmed. No data is at risk, but the next caller may have to wait until the TTL expires. Check the lock nodes."
+          description: "More than 1% of releases in the last ten minutes were not confirmed. The next caller may have to wait until the TTL expires, so check the lock nodes. If the log says 'was already lost when it was released', two functions may have held the lock: see 'After two holders' in the runbook."
           runbook_url: https://example.com/deploy/runbook.md#lockreleasefailing
 
   - name: lock-calls

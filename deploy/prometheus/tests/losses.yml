@@ -28,12 +28,12 @@ tests:
           - exp_labels: {severity: page, job: payments, name: pay, reason: expired}
             exp_annotations:
               summary: "payments: pay lost its lock while running (expired)"
-              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. Check the data it was changing."
+              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. With the reason 'taken', Redis may have lost the lock, so two functions may have run even if both succeeded. Check the affected data."
               runbook_url: https://example.com/deploy/runbook.md#locklost
           - exp_labels: {severity: page, job: payments, name: refund, reason: taken}
             exp_annotations:
               summary: "payments: refund lost its lock while running (taken)"
-              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. Check the data it was changing."
+              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. With the reason 'taken', Redis may have lost the lock, so two functions may have run even if both succeeded. Check the affected data."
               runbook_url: https://example.com/deploy/runbook.md#locklost
       - alertname: LockLost
         eval_time: 24m
@@ -61,7 +61,7 @@ tests:
           - exp_labels: {severity: page, job: payments, name: pay, reason: renewer}
             exp_annotations:
               summary: "payments: pay lost its lock while running (renewer)"
-              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. Check the data it was changing."
+              description: "The function was cancelled, or kept running without its lock. Its work may be incomplete, and writes it had already sent may arrive after those of the next holder. With the reason 'taken', Redis may have lost the lock, so two functions may have run even if both succeeded. Check the affected data."
               runbook_url: https://example.com/deploy/runbook.md#locklost
 
   - name: a process ends at once after its first loss
@@ -198,10 +198,10 @@ tests:
           - exp_labels: {severity: ticket, job: payments, name: nightly}
             exp_annotations:
               summary: "payments: lock releases for nightly are not being confirmed"
-              description: "More than 1% of releases in the last ten minutes were not confirmed. No data is at risk, but the next caller may have to wait until the TTL expires. Check the lock nodes."
+              description: "More than 1% of releases in the last ten minutes were not confirmed. The next caller may have to wait until the TTL expires, so check the lock nodes. If the log says 'was already lost when it was released', two functions may have held the lock: see 'After two holders' in the runbook."
               runbook_url: https://example.com/deploy/runbook.md#lockreleasefailing
           - exp_labels: {severity: ticket, job: payments, name: refund}
             exp_annotations:
               summary: "payments: lock releases for refund are not being confirmed"
-              description: "More than 1% of releases in the last ten minutes were not confirmed. No data is at risk, but the next caller may have to wait until the TTL expires. Check the lock nodes."
+              description: "More than 1% of releases in the last ten minutes were not confirmed. The next caller may have to wait until the TTL expires, so check the lock nodes. If the log says 'was already lost when it was released', two functions may have held the lock: see 'After two holders' in the runbook."
               runbook_url: https://example.com/deploy/runbook.md#lockreleasefailing
