@@ -24,7 +24,7 @@ use crate::local_queue::{Turn, handover};
 use crate::node::{Content, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Marks, MissingVotes, Quorum, Release, RenewalRound, wait_until};
+use crate::quorum::{Grant, Marks, Quorum, Release, RenewalRound, Tenure, wait_until};
 use crate::telemetry::{CALL_LINES, CallLosses, CallMetrics, Loss, report};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
@@ -34,13 +34,12 @@ pub struct LeaseInner {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) options: LockOptions,
     pub(crate) metrics: CallMetrics,
-    losses: Opaque<CallLosses>,
     acquired: Instant,
     pub(crate) run: JobRun,
     /// The fencing token, if the caller requested one.
     pub(crate) fence: Option<u64>,
     pub(super) permit: u16,
-    expiry: Arc<Expiry>,
+    tenure: Arc<Tenure>,
     pub(super) renewer: Arc<Renewer>,
     pub(super) ticket: Ticket,
     pub(crate) inner_jobs: InnerJobs,
@@ -94,15 +93,16 @@ impl LeaseInner {
         let acquired = quorum.runtime.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
         let confirmed_at = grants.iter().map(|(_, grant)| grant.sent).min();
-        let expiry = Arc::new(if options.redis_is_optional {
+        let expiry = if options.redis_is_optional {
             Expiry::sliding(acquired, options.ttl)
         } else {
             Expiry::new(acquired, until.unwrap_or(acquired), options.max_hold())
-        });
+        };
+        let tenure = Arc::new(Tenure::new(expiry, CallLosses::new(options.name, &metrics)));
         let keep = Some(options.hold_at_least).filter(|keep| !keep.is_zero());
         for (turn, grant) in &mut grants {
             grant.keep_until = keep.and_then(|keep| acquired.checked_add(keep));
-            turn.record_lease(&expiry, acquired);
+            turn.record_lease(&tenure, acquired);
         }
         let fences = grants.iter().filter_map(|(_, grant)| grant.fencing_token());
         let fence = fences.max().filter(|_| options.fenced);
@@ -111,14 +111,13 @@ impl LeaseInner {
         let grants = grants.map(|(turn, grant)| (Some(turn), grant)).collect();
         let inner = Arc::new(Self {
             quorum: Arc::clone(quorum),
-            losses: Opaque::new(CallLosses::new(options.name, &metrics)),
             options,
             metrics,
             acquired,
             run: JobRun::default(),
             fence,
             permit,
-            expiry,
+            tenure,
             ticket: renewer.next_ticket(),
             renewer,
             inner_jobs: InnerJobs::default(),
@@ -141,7 +140,7 @@ impl LeaseInner {
         let used = inner
             .options
             .ttl
-            .saturating_sub(inner.expiry.remaining(acquired));
+            .saturating_sub(inner.tenure.expiry.remaining(acquired));
         let renewal = inner.next_check(acquired, renewal_delay(inner.options.ttl, used));
         inner.renewer.add(&inner, renewal.unwrap_or(acquired));
         inner
@@ -166,14 +165,14 @@ impl LeaseInner {
     pub(super) fn left_for_renewer(&self) -> Result<Duration, End> {
         let now = self.quorum.runtime.now();
         loop {
-            if let Some(end) = self.expiry.end() {
+            if let Some(end) = self.tenure.expiry.end() {
                 return Err(end);
             }
-            let left = self.expiry.remaining(now);
+            let left = self.tenure.expiry.remaining(now);
             if !left.is_zero() {
                 return Ok(left);
             }
-            if let Some(end) = self.expiry.expire(now) {
+            if let Some(end) = self.tenure.expiry.expire(now) {
                 self.record_end(end);
             }
         }
@@ -189,7 +188,7 @@ impl LeaseInner {
 
     /// Marks the lease as lost, unless it has already ended.
     pub(crate) fn lose(&self, loss: Loss) {
-        if self.expiry.set_end(End::Lost(loss)) {
+        if self.tenure.expiry.set_end(End::Lost(loss)) {
             self.record_end(End::Lost(loss));
         }
     }
@@ -213,7 +212,7 @@ impl LeaseInner {
         if self.left().is_ok() {
             return;
         }
-        if self.expiry.end().is_some() {
+        if self.tenure.expiry.end().is_some() {
             let mut state = self.state();
             let grants = state.grants.iter_mut();
             let turns: Vec<_> = grants.filter_map(|(turn, _)| turn.take()).collect();
@@ -276,7 +275,9 @@ impl LeaseInner {
             options.redis_is_optional,
             limit.unwrap_or(Some(options.ttl)),
         ) {
-            self.expiry.end_after(self.quorum.runtime.now(), limit);
+            self.tenure
+                .expiry
+                .end_after(self.quorum.runtime.now(), limit);
         }
     }
 
@@ -289,7 +290,7 @@ impl LeaseInner {
     /// Returns when the renewer must next check this lease: after the `renewal` delay or at the deadline, whichever
     /// comes first. A lease that is not renewed is checked only at its deadline. Returns `None` if no time is left.
     pub(super) fn next_check(&self, now: Instant, renewal: Duration) -> Option<Instant> {
-        let left = self.expiry.remaining(now);
+        let left = self.tenure.expiry.remaining(now);
         let delay = if self.options.extend {
             left.min(renewal)
         } else {
@@ -300,7 +301,7 @@ impl LeaseInner {
 
     /// Returns the remaining time without side effects. Unlike [`left`](Self::left), it never records or logs a loss.
     pub(super) fn peek_remaining(&self) -> Duration {
-        self.expiry.remaining(self.quorum.runtime.now())
+        self.tenure.expiry.remaining(self.quorum.runtime.now())
     }
 
     /// Records that a function runs under this lease from now on. Fails if the lease has already ended.
@@ -350,14 +351,15 @@ impl LeaseInner {
         }
         let deadline = self.deadline();
         let is_held = deadline.is_some();
-        let mut state = std::mem::take(&mut *self.state());
-        for (_, grant) in &mut state.grants {
-            grant.missing = deadline
-                .and_then(|until| self.missing_votes(until))
-                .map(Box::new);
+        if let Some(deadline) = deadline
+            && !self.options.redis_is_optional
+        {
+            self.tenure.last_deadline.get_or_init(|| deadline);
         }
+        let released_by = is_held.then_some(&self.tenure);
+        let mut state = std::mem::take(&mut *self.state());
         self.renewer.remove(self.ticket);
-        if self.expiry.set_end(End::Released) {
+        if self.tenure.expiry.set_end(End::Released) {
             self.record_end(End::Released);
         }
         self.ended.notify_waiters();
@@ -369,6 +371,7 @@ impl LeaseInner {
         {
             // The result's retries are timed by the lock's expiry, which each renewal has moved.
             grant.sent = state.confirmed_at.unwrap_or(grant.sent);
+            grant.released_by = released_by.cloned();
             result.store(self, turn, grant, is_held);
             return PerKey::new();
         }
@@ -392,7 +395,7 @@ impl LeaseInner {
                 grant.succeed(schedule);
             }
             grant.releases_in_background = self.options.releases_in_background;
-            grant.released_by = is_held.then(|| self.metrics.clone());
+            grant.released_by = released_by.cloned();
             match turn {
                 Some(turn) if may_hand_over => handover::pass_on(turn, grant),
                 Some(turn) => Some(handover::release(turn, grant)),
@@ -408,16 +411,11 @@ impl LeaseInner {
         now.saturating_duration_since(self.acquired)
     }
 
-    /// Returns the tally for a round that must find a lock on the nodes before `until`, unless the database is the lock.
-    fn missing_votes(&self, until: Instant) -> Option<MissingVotes> {
-        (!self.options.redis_is_optional).then(|| MissingVotes::new(until, &self.losses))
-    }
-
     /// Updates the metrics for the end of the lease, and logs a loss. Called once, by whichever caller ended the lease.
     fn record_end(&self, end: End) {
         if let End::Lost(loss) = end {
             if loss != Loss::ShutDown {
-                self.losses.count_in_stats(&self.quorum.counters);
+                self.tenure.losses.count_in_stats(&self.quorum.counters);
             }
             // If a shutdown stopped the holder, `stop` has already recorded a loss.
             if !self.is_stopped.load(Ordering::Acquire) {
@@ -430,7 +428,7 @@ impl LeaseInner {
     fn record_loss(&self, loss: Loss) {
         let name = self.options.name;
         let reason = loss.label();
-        self.losses.count_in_metrics(loss);
+        self.tenure.losses.count_in_metrics(loss);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {
             report(move || tracing::warn!(name, reason, left_out, "lock lost"));
         }

@@ -12,7 +12,8 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Kept, KeptResult, Lookup, ResultLookup};
 use crate::quorum::expiry::Expiry;
-use crate::quorum::{NotAcquired, Origin};
+use crate::quorum::{NotAcquired, Origin, Tenure};
+use crate::telemetry::{CallLosses, Meters};
 use crate::util::time;
 
 const NEEDS: HandoverNeeds = HandoverNeeds {
@@ -70,7 +71,8 @@ impl Fixture {
 
 fn record_lease(turn: &Turn, left: Duration) {
     let now = time::now().into_std();
-    let lease = Arc::new(Expiry::new(now, now + left, None));
+    let losses = CallLosses::new("", &Meters::new().of(""));
+    let lease = Arc::new(Tenure::new(Expiry::new(now, now + left, None), losses));
     turn.record_lease(&lease, now);
 }
 

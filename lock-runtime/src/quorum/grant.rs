@@ -13,11 +13,10 @@ use super::renewal::Renewal;
 use super::rules::fence::Block;
 use super::rules::validity;
 use super::stored::Found;
-use super::{AcquireRequest, MissingVotes, Quorum};
+use super::{AcquireRequest, Quorum, Tenure};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Fence, Kept, KeptResult, Ownership, Token};
-use crate::telemetry::CallMetrics;
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -34,10 +33,8 @@ pub(crate) struct Grant {
     pub(crate) keep_until: Option<Instant>,
     /// Whether a majority granted the lock, in which case other processes may be waiting for its release.
     pub(crate) was_granted: bool,
-    /// The metrics of the function that releases the lock, unless the lease was lost first.
-    pub(crate) released_by: Option<CallMetrics>,
-    /// Set if the release ends a valid lease, and must therefore find the lock.
-    pub(crate) missing: Option<Box<MissingVotes>>,
+    /// The call that releases the lock, unless its lease was lost first.
+    pub(crate) released_by: Option<Arc<Tenure>>,
     /// Whether the call has asked not to wait for the release.
     pub(crate) releases_in_background: bool,
     /// How many times the lock was handed over within this process.
@@ -79,7 +76,6 @@ impl Grant {
             keep_until: None,
             was_granted: false,
             released_by: None,
-            missing: None,
             releases_in_background: false,
             handovers: 0,
             found: Found::Nothing,
@@ -184,7 +180,6 @@ impl Grant {
             keep_until: self.keep_until,
             was_granted: self.was_granted,
             released_by: self.released_by.take(),
-            missing: self.missing.take(),
             success: self.success.take(),
         });
         if self.releases_in_background {

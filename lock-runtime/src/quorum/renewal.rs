@@ -9,7 +9,8 @@ use tokio::time::timeout_at;
 use super::admission::{Priority, Slot};
 use super::replies::{Collector, Inbox, Reply, decide};
 use super::rules::votes::Decision;
-use super::{MissingVotes, Quorum};
+use super::vanished::MissingVotes;
+use super::{Quorum, Tenure};
 use crate::error::{NodeVote, Vote};
 use crate::node::{Action, Answer, Fence, Lag, NodeCommand, Ownership, ShardId};
 
@@ -73,7 +74,7 @@ impl Renewal {
         self,
         send_by: Option<Instant>,
         until: Instant,
-        missing: Option<MissingVotes>,
+        tenure: &Arc<Tenure>,
     ) -> RenewalRound {
         let slot = self.slot(send_by).await;
         let quorum = &self.quorum;
@@ -86,7 +87,7 @@ impl Renewal {
         let request = NodeCommand::new(&self.owner, action, quorum.deadline());
         let collector = RenewalCollector {
             quorum: Arc::downgrade(quorum),
-            missing,
+            missing: (!self.is_optional).then(|| MissingVotes::new(until, tenure)),
         };
         let inbox = Inbox::new(quorum.nodes.len(), collector);
         inbox.send(&quorum.nodes, &request, |_, _| true);

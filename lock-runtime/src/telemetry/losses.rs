@@ -10,11 +10,11 @@ thread_local! {
     pub(crate) static VANISHED: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// What has been reported about one call. It can outlive the lease, because the responses to the release arrive later.
+/// What has been reported about one call.
 #[derive(Debug)]
 pub(crate) struct CallLosses {
     name: &'static str,
-    metrics: CallMetrics,
+    pub(crate) metrics: CallMetrics,
     is_in_stats: AtomicBool,
     is_taken: AtomicBool,
     has_vanished: AtomicBool,

@@ -14,6 +14,7 @@ The command's environment has LOCK_KEY and a fencing token in LOCK_FENCE.
 With --cron, or a timestamp as --tick, LOCK_DUE is the due time.
 With --permits, LOCK_PERMIT replaces LOCK_FENCE.
 If the lock is lost, the command's process group receives SIGTERM, then SIGKILL before the lease expires.
+If Redis has deleted the lock and a renewal restores it, lockctl only prints an error.
 
 lockctl exits with the command's status, or with one of these:
   - 0: The job was skipped.

@@ -79,6 +79,7 @@ impl Kind {
 }
 
 fn reports_of(name: &str) -> usize {
+    lock_runtime::__private::flush_logs(DEADLINE);
     let log = logs::captured();
     log.lines()
         .filter(|line| line.contains(REPORT) && line.contains(name))
@@ -123,7 +124,7 @@ async fn each_kind_of_call_reports_a_flush_once() {
             };
             Box::pin(kind.call(&locks, name, renews, fault)).await;
             assert_eq!(losses(&locks).await, u64::from(flushes), "{name}");
-            eventually(DEADLINE, name, || reports_of(name) == usize::from(flushes)).await;
+            assert_eq!(reports_of(name), usize::from(flushes), "{name}");
         }
     }
 }

@@ -41,7 +41,7 @@ impl LeaseInner {
         };
         let renewals = renewals.into_iter().map(|mut renewal| {
             renewal.is_optional = self.options.redis_is_optional;
-            renewal.run(send_by, until, self.missing_votes(until))
+            renewal.run(send_by, until, &self.tenure)
         });
         let limit = self.max_concurrent_renewals();
         // Prefer `join_all`, which polls a few futures directly. `buffer_unordered` wakes itself, which makes the renewer
@@ -52,7 +52,7 @@ impl LeaseInner {
             let renewals = stream::iter(renewals).buffer_unordered(limit);
             renewals.collect().await
         };
-        if self.expiry.end() == Some(End::Released) {
+        if self.tenure.expiry.end() == Some(End::Released) {
             return true;
         }
         let is_late = !rounds.iter().all(RenewalRound::is_decided);
@@ -131,7 +131,7 @@ impl LeaseInner {
         if let Some(until) =
             confirmed_at.and_then(|sent| validity::deadline(sent, self.options.ttl))
         {
-            self.expiry.renew(self.quorum.runtime.now(), until);
+            self.tenure.expiry.renew(self.quorum.runtime.now(), until);
         }
         let had_failed = {
             let mut state = self.state();

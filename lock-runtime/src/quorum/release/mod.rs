@@ -34,11 +34,11 @@ use tokio::time::timeout;
 use super::admission::{Priority, Slot};
 use super::replies::{Collector, Inbox, Reply, count};
 use super::rules::votes::majority;
-use super::{MissingVotes, Quorum};
+use super::vanished::MissingVotes;
+use super::{Quorum, Tenure};
 use crate::error::{NodeVote, Vote};
 use crate::key::LockKey;
 use crate::node::{Action, Answer, NodeCommand, NodeError, Ownership};
-use crate::telemetry::CallMetrics;
 use crate::util::mutex::Locked;
 
 pub(super) use backlog::Backlogs;
@@ -60,6 +60,7 @@ struct ReleaseCollector {
     /// Held from when the release is sent until a majority has responded.
     slot: Mutex<Option<Slot>>,
     responses: AtomicUsize,
+    missing: Option<MissingVotes>,
     /// How many waits must end before the release is concluded: that for the nodes' replies, and any [`LateWait`].
     waits: AtomicUsize,
 }
@@ -96,9 +97,8 @@ pub(super) struct Releasing {
     /// With `hold_at_least`, the time until which the lock stays on the nodes.
     pub(super) keep_until: Option<Instant>,
     pub(super) was_granted: bool,
-    /// The metrics in which to count this release if it is not confirmed.
-    pub(super) released_by: Option<CallMetrics>,
-    pub(super) missing: Option<Box<MissingVotes>>,
+    /// The call whose valid lease this release ends.
+    pub(super) released_by: Option<Arc<Tenure>>,
     /// The last-run record or result to store. It goes to all nodes, including those that did not grant the lock.
     pub(super) success: Option<Box<Success>>,
 }
@@ -118,6 +118,10 @@ impl Release {
         let record = releasing.success.as_ref();
         let weight = 1 + record.map_or(0, |success| success.kept.bytes() / 1024);
         let waits = 1 + usize::from(releasing.is_own_result());
+        let missing = releasing
+            .released_by
+            .as_ref()
+            .and_then(MissingVotes::of_release);
         let inbox = Inbox::new(
             quorum.nodes.len(),
             ReleaseCollector {
@@ -126,6 +130,7 @@ impl Release {
                 is_in_background: AtomicBool::new(false),
                 slot: Mutex::default(),
                 responses: AtomicUsize::new(0),
+                missing,
                 waits: AtomicUsize::new(waits),
             },
         );
@@ -234,7 +239,7 @@ impl Collector for ReleaseCollector {
 
     fn lock_is_missing(&self, node: usize) {
         let releasing = &self.releasing;
-        if let Some(missing) = &releasing.missing
+        if let Some(missing) = &self.missing
             && !releasing.owner.has_repeated_release(node)
         {
             missing.add(&releasing.quorum, node);
@@ -268,10 +273,12 @@ impl ReleaseCollector {
             let failed: Vec<_> = (0..replies.len()).filter(failed).collect();
             (failed, is_confirmed(replies))
         });
-        if let Some(metrics) = released_by
+        // A result is proposed again, and has its own metric.
+        if let Some(tenure) = released_by
             && !is_confirmed
+            && !inbox.collector.releasing.is_own_result()
         {
-            metrics.release_failed();
+            tenure.losses.metrics.release_failed();
             if inbox.collector.is_in_background.load(Ordering::Acquire) {
                 quorum.counters.releases_unconfirmed.add();
             }

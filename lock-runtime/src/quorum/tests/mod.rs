@@ -46,6 +46,7 @@ macro_rules! not_used {
 mod admission;
 mod bursts;
 mod storm;
+mod vanished;
 mod yielding;
 
 const TTL: Duration = Duration::from_secs(30);

@@ -271,6 +271,7 @@ impl<'a> TestCase<'a> {
     }
 
     async fn check_report(&self) {
+        lock_runtime::__private::flush_logs(DEADLINE);
         let name = self.to_string();
         let expected = usize::from(self.expects_report());
         eventually(DEADLINE, &format!("{self}: {expected} reports"), || {
