@@ -42,7 +42,8 @@ struct Schedule {
 }
 
 /// The job that `--schedule` runs. For a fixed schedule, write `cron = "0 3 * * *", zone = "Europe/Berlin"`.
-#[distributed_lock(key = "cron:invoices", ttl = "10s", cron = schedule.cron, catch_up = schedule.catch_up, lease = lease)]
+#[distributed_lock(key = "cron:invoices", ttl = "10s", cron = schedule.cron, catch_up = schedule.catch_up,
+    max_hold = "30m", lease = lease)]
 async fn send_invoices(schedule: Schedule, replica: String) -> io::Result<()> {
     let tick = lease
         .due()

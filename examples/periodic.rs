@@ -5,7 +5,7 @@ use std::{env, error::Error};
 use lock_runtime::{LockError, LockManager, distributed_lock, install};
 
 /// The job. It must be idempotent, because another replica runs it again if a crash or a rollout interrupts it.
-#[distributed_lock(key = "job:report", every = "2s")]
+#[distributed_lock(key = "job:report", every = "2s", max_hold = "10m")]
 async fn send_report() -> Result<(), LockError> {
     println!("process {} sends the report", std::process::id());
     Ok(())

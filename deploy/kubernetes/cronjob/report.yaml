@@ -1,4 +1,5 @@
-# Runs a command from any image under a lock. An init container supplies lockctl.
+# Runs a command under a lock. An init container supplies a static lockctl, so the `hosts:` line of your image's
+# /etc/nsswitch.conf may list only `files` and `dns`. Other images need a normal build for their own libc.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -45,7 +46,7 @@ spec:
                 - {name: tools, mountPath: /lock-tools}
           containers:
             - name: report
-              # Replace `image` and `args` with your own image and command.
+              # Replace `image` and `args` with your own image and command. A pipeline needs `bash -o pipefail -c`.
               image: alpine:3.22.1
               args: ["sh", "-c", "echo running $LOCK_KEY"]
               command:
@@ -53,6 +54,8 @@ spec:
                 - run
                 - --key=report
                 - --ttl=30s
+                # Stop a run that hangs. This must be longer than the slowest run.
+                - --max-hold=6h
                 # Wait longer than the TTL, so that a crashed pod's lock expires while its replacement is still waiting.
                 - --wait=2m
                 # If the lock is still busy after the wait, fail so that Kubernetes retries. Skipping the run would mark

@@ -36,7 +36,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: lock-redis
   # Start pods in parallel, for example after a power cut, so that an unschedulable pod does not block the rest. Updates
-  # stay sequential.
+  # are sequential only for Ready pods, so all must be Ready before you apply one.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate

@@ -33,7 +33,7 @@ impl LockRequest {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
     /// let locks = LockManager::in_memory();
     /// let report = || {
-    ///     let lock = locks.lock("cron:report").ttl(Duration::from_secs(30));
+    ///     let lock = locks.lock("cron:report").max_hold(Duration::from_secs(600));
     ///     lock.every(Duration::from_secs(300)).run(|_| async { println!("reported") })
     /// };
     /// assert!(report().await.is_ok());

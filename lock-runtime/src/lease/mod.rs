@@ -118,7 +118,7 @@ impl Lease {
     ///
     /// ```
     /// # async fn export(_customer: u32) {}
-    /// #[lock_runtime::distributed_lock(key = "job:export", every = "1h", lease = lease)]
+    /// #[lock_runtime::distributed_lock(key = "job:export", every = "1h", max_hold = "30m", lease = lease)]
     /// async fn export_all(customers: Vec<u32>) -> std::io::Result<()> {
     ///     for customer in customers {
     ///         if lease.is_shutting_down() {
@@ -222,7 +222,8 @@ impl Lease {
     /// otherwise to the nodes. A stored result replaces the marker, but an `Err` or a crash leaves it in place. This
     /// has two consequences:
     ///
-    /// - Return a definite failure, such as a declined card, as `Ok`, so that the key does not stay in doubt.
+    /// - Return a definite failure, such as a declined card, as `Ok`, so that the key does not stay in doubt. With
+    ///   `transaction`, `Ok` commits every earlier write, so refuse before the first one, or roll back to a savepoint.
     /// - Do not return `Ok` before this point, for example for "sold out", because it would replace an earlier call's
     ///   marker.
     ///
@@ -257,6 +258,7 @@ impl Lease {
     /// # #[cfg(feature = "remember")] #[tokio::main] async fn main() {
     /// # use lock_runtime::{LockError, LockManager, distributed_lock};
     /// // A real payment also needs `database = db`, or it can charge twice after Redis loses data.
+    /// // The key excludes only retries of this payment, and does not lock the account.
     /// #[distributed_lock(key = "pay:{key}", ttl = "8s", remember = "24h", lease = lease)]
     /// async fn pay(key: u64) -> std::io::Result<u64> {
     ///     lease.point_of_no_return().await?;

@@ -281,7 +281,7 @@ impl LockManager {
     /// # #[cfg(feature = "cron")] #[tokio::main(flavor = "current_thread")] async fn main() {
     /// use lock_runtime::{LockManager, distributed_lock};
     ///
-    /// #[distributed_lock(key = "cron:invoices", cron = "0 3 * * *")]
+    /// #[distributed_lock(key = "cron:invoices", cron = "0 3 * * *", max_hold = "30m")]
     /// async fn send_invoices() -> Option<u32> {
     ///     Some(7)
     /// }

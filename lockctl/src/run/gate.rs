@@ -100,7 +100,9 @@ fn cannot_run(program: &OsStr, error: &io::Error) -> Exit {
         127 if has(b'/') && Path::new(program).is_file() => {
             "; the file exists, so check its interpreter and its line endings"
         }
-        127 if has(b' ') => "; for a line of shell code, write: -- sh -c '…'",
+        127 if has(b' ') || has(b'=') || program == "cd" => {
+            "; for a line of shell code, write: -- sh -c '…'"
+        }
         _ => "",
     };
     Exit::new(

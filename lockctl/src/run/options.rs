@@ -10,6 +10,9 @@ use crate::exit::{Exit, USAGE, warn};
 use crate::settings::duration;
 
 const AFTER_HELP: &str = "\
+Write shell code as -- sh -c '…', or your shell runs its |, >, && and ; outside the lock, even if the job is skipped.
+For a pipeline, write -- bash -o pipefail -c '…', or only its last command can fail the run.
+
 The command's environment has LOCK_KEY and a fencing token in LOCK_FENCE.
 With --cron, or a timestamp as --tick, LOCK_DUE is the due time.
 With --permits, LOCK_PERMIT replaces LOCK_FENCE.

@@ -73,6 +73,8 @@ fn bad_input_gets_one_sentence_and_its_status() {
         ("lockctl check >/dev/full", 71, "cannot write"),
         ("$RUN --key 'k\r' -- true", 0, "invisible"),
         ("$RUN -- 'echo ran'", 127, "sh -c"),
+        ("$RUN -- cd /", 127, "sh -c"),
+        ("$RUN -- HOME=/srv true", 127, "sh -c"),
         ("$RUN -- /", 126, "cannot run `/`"),
         ("$RUN -- no-such-program", 127, "no-such-program"),
         (

@@ -43,7 +43,7 @@ async fn hourly_digest(locks: &LockManager, redis: &Redis) -> anyhow::Result<()>
     if !set_nx_px(redis, "digest:sent", HOUR).await? {
         return Ok(());
     }
-    let job = locks.lock("job:digest").every(HOUR);
+    let job = locks.lock("job:digest").max_hold(HOUR).every(HOUR);
     match job.run(|_lease| send_digest(redis)).await {
         Err(error) if error.is_busy() || error.is_already_done() => Ok(()),
         result => result?,

@@ -9,7 +9,14 @@ const EXCERPTS: [(&str, &[&str]); 6] = [
         "docs/payments.md",
         &["README.md", "tests/orms/tests/orms/sqlx_test.rs"],
     ),
-    ("docs/payment-details.md", &["examples/services/wallet.rs"]),
+    (
+        "docs/payment-details.md",
+        &[
+            "examples/services/wallet.rs",
+            "tests/more/transactions/recipes/rent.rs",
+            "tests/more/transactions/recipes/extended.rs",
+        ],
+    ),
     ("docs/other-providers.md", &["examples/services/pay.rs"]),
     (
         "docs/transactions.md",
@@ -79,15 +86,16 @@ fn each_goal_in_the_readme_has_an_argument_of_its_recipe() {
     }
 }
 
-/// Without `max_hold`, a database connection that goes silent keeps the lock indefinitely.
+/// Without `max_hold`, a run that hangs or a database connection that goes silent keeps the lock indefinitely.
 #[test]
-fn every_printed_transaction_has_a_time_limit() {
+fn every_printed_transaction_and_job_has_a_time_limit() {
     let examples = files(&repository().join("examples"), "rs");
     let mut count = 0;
     for path in pages().into_iter().chain(examples) {
         for rest in read(&path).split("#[distributed_lock(").skip(1) {
             let (arguments, _) = rest.split_once(")]").unwrap();
-            if arguments.contains("transaction =") {
+            let kinds = ["transaction =", "cron =", "every =", "tick ="];
+            if kinds.iter().any(|kind| arguments.contains(kind)) {
                 count += 1;
                 assert!(
                     arguments.contains("max_hold ="),
@@ -97,5 +105,5 @@ fn every_printed_transaction_has_a_time_limit() {
             }
         }
     }
-    assert!(count > 15, "only {count} transactions were found");
+    assert!(count > 25, "only {count} functions were found");
 }

@@ -57,7 +57,7 @@ impl LockManager {
     /// ```
     /// use lock_runtime::{LockError, LockManager, distributed_lock};
     ///
-    /// #[distributed_lock(key = "cron:report", ttl = "30s", every = "5m")]
+    /// #[distributed_lock(key = "cron:report", ttl = "30s", every = "5m", max_hold = "10m")]
     /// async fn send_report() -> Result<(), LockError> {
     ///     Ok(())
     /// }
@@ -123,7 +123,7 @@ impl LockManager {
     /// struct Billing;
     ///
     /// impl Billing {
-    ///     #[distributed_lock(key = "cron:invoices", ttl = "30s", every = "5m")]
+    ///     #[distributed_lock(key = "cron:invoices", ttl = "30s", every = "5m", max_hold = "10m")]
     ///     async fn send_invoices(&self) -> Result<(), LockError> {
     ///         Ok(())
     ///     }

@@ -1,25 +1,28 @@
-//! The printed `bookings` table and `keys` line prevent two mistakes that would move money.
+//! The printed tables and `keys` line prevent mistakes that would move money.
 
-use super::calls::pay;
+use super::calls::{pay, transfer};
+use super::{block, with_prefix};
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 
 const BOOKINGS: &str = "SELECT count(*) FROM bookings";
 
-fn run_printed_sql(postgres: &Postgres, page: &str) {
-    let (_, rest) = page.split_once("```sql\n").unwrap();
-    let (sql, _) = rest.split_once("```").unwrap();
-    for statement in sql.trim().split_terminator(';') {
-        postgres.query(statement);
+async fn upgrade(db: &PgPool) -> sqlx::Result<()> {
+    let page = include_str!("../../../../docs/upgrading/older.md");
+    let mut connection = db.acquire().await?.detach();
+    for statement in block(page, "## From 0.1.8", "sql").lines() {
+        if statement.starts_with("CREATE") {
+            let timeout = sqlx::query_scalar::<_, String>("SHOW lock_timeout");
+            assert_eq!(timeout.fetch_one(&mut connection).await?, "0");
+        }
+        sqlx::raw_sql(statement).execute(&mut connection).await?;
     }
+    Ok(())
 }
 
 async fn assert_another_prefix_is_an_error(db: &PgPool) {
-    let pay_with = |prefix| {
-        let locks = LockManager::builder().node("memory()").prefix(prefix);
-        locks.build().unwrap().scope(pay::call(db.clone()))
-    };
+    let pay_with = |prefix| with_prefix(prefix).scope(pay::call(db.clone()));
     pay_with("shop:").await.unwrap();
     let error = pay_with("").await.unwrap_err();
     assert!(error.to_string().contains("unique constraint"), "{error}");
@@ -29,9 +32,26 @@ async fn assert_another_prefix_is_an_error(db: &PgPool) {
 #[tokio::test]
 async fn a_retry_with_another_prefix_is_not_booked_again() {
     let (postgres, db) = start().await;
-    run_printed_sql(&postgres, include_str!("../../../../docs/payments.md"));
+    let page = include_str!("../../../../docs/payments.md");
+    postgres.query(block(page, "# Payments", "sql"));
     assert_another_prefix_is_an_error(&db).await;
     assert_eq!(postgres.query(BOOKINGS), "1");
+}
+
+#[tokio::test]
+async fn a_transfer_with_another_prefix_is_not_repeated() {
+    let (postgres, db) = start().await;
+    let page = include_str!("../../../../docs/recipes.md");
+    postgres.query(block(page, "## Transfer between", "sql"));
+    postgres.query("CREATE TABLE accounts AS SELECT generate_series(1, 2) AS id, 100 AS cents");
+    let send = |prefix, from, to, cents| {
+        with_prefix(prefix).scope(transfer::send(db.clone(), "a", from, to, cents))
+    };
+    assert!(send("", 1, 2, 30).await.unwrap());
+    let error = send("shop:", 1, 2, 30).await.unwrap_err();
+    assert!(error.to_string().contains("unique constraint"), "{error}");
+    assert!(send("shop:", 2, 1, 5).await.unwrap(), "another sender");
+    assert_eq!(postgres.query("SELECT min(cents) FROM accounts"), "75");
 }
 
 #[tokio::test]
@@ -41,10 +61,13 @@ async fn an_existing_table_is_upgraded_while_old_replicas_write_to_it() {
         .query("CREATE TABLE bookings (id bigserial PRIMARY KEY, customer bigint, cents bigint)");
     let old_insert = "INSERT INTO bookings (customer, cents) VALUES (7, 5)";
     postgres.query(old_insert);
-    run_printed_sql(
-        &postgres,
-        include_str!("../../../../docs/upgrading/older.md"),
-    );
+    let mut report = db.begin().await.unwrap();
+    sqlx::query(BOOKINGS).execute(&mut *report).await.unwrap();
+    let blocked = tokio::time::timeout(lock_tests::DEADLINE, upgrade(&db)).await;
+    let error = blocked.expect("writes queue behind it").unwrap_err();
+    assert!(error.to_string().contains("lock timeout"), "{error}");
+    report.rollback().await.unwrap();
+    upgrade(&db).await.unwrap();
     postgres.query(old_insert);
     assert_another_prefix_is_an_error(&db).await;
     assert_eq!(postgres.query(BOOKINGS), "3");

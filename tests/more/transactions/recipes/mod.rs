@@ -3,12 +3,29 @@
 mod bookings;
 mod calls;
 mod drivers;
+mod erasure;
+mod extension;
 mod once;
+mod refusal;
 mod relay;
+mod restore;
+mod webhooks;
 
 use super::*;
 use lock_tests::Fleet;
 use lock_tests::processes::{Peer, example};
+
+/// Returns the page's first block in this language after `heading`.
+fn block<'a>(page: &'a str, heading: &str, language: &str) -> &'a str {
+    let (_, section) = page.split_once(heading).unwrap();
+    let (_, rest) = section.split_once(&format!("```{language}\n")).unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+fn with_prefix(prefix: &str) -> LockManager {
+    let locks = LockManager::builder().node("memory()").prefix(prefix);
+    locks.build().unwrap()
+}
 
 /// Starts `service.rs`.
 fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
@@ -25,6 +42,7 @@ fn the_pages_print_these_recipes() {
     for (page, recipe) in [
         (readme, include_str!("pay.rs")),
         (recipes, include_str!("webhook.rs")),
+        (recipes, include_str!("subscription.rs")),
         (recipes, include_str!("transfer.rs")),
         (recipes, include_str!("outbox.rs")),
         (recipes, include_str!("ship.rs")),

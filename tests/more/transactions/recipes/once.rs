@@ -17,7 +17,9 @@ const EACH_ONCE: &str = "1|5|95|105";
 async fn shop() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
     for table in [
-        // The printed unique constraint would hide a second commit.
+        // The printed unique constraints would hide a second commit.
+        "events (id text)",
+        "transfer_requests (sender bigint, id text)",
         "bookings (id bigserial, customer bigint, idempotency_key uuid, cents bigint)",
         "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",
         "accounts AS SELECT generate_series(1, 2)::bigint AS id, 100::bigint AS cents",

@@ -4,6 +4,8 @@ use lock_runtime::distributed_lock;
 #[distributed_lock(keys = ["transfer:{from}:{id}", "account:{from}", "account:{to}"], ttl = "8s", wait = "5s", max_hold = "30s",
     remember = "365d", request = &(&id, to, cents), database = db, transaction = tx, redis = optional)]
 async fn transfer(db: sqlx::PgPool, id: String, from: i64, to: i64, cents: u32) -> anyhow::Result<bool> {
+    let request = sqlx::query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)");
+    request.bind(from).bind(&id).execute(&mut *tx).await?;
     let cents = i64::from(cents);
     let debit = sqlx::query("UPDATE accounts SET cents = cents - $1 WHERE id = $2 AND cents >= $1");
     if debit.bind(cents).bind(from).execute(&mut *tx).await?.rows_affected() == 0 {

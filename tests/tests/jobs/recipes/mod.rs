@@ -161,6 +161,21 @@ mod leader {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_stored_term_shows_its_end_and_does_not_keep_the_lock() {
+        let (terms, mut stored) = tokio::sync::mpsc::unbounded_channel();
+        let leader = tokio::spawn(pod().lead("indexer").run(move |term| {
+            terms.send(term).unwrap();
+            std::future::pending::<()>()
+        }));
+        let term = stored.recv().await.unwrap();
+        assert!(!term.lease().is_lost());
+        leader.abort();
+        leader.await.unwrap_err();
+        assert!(term.lease().is_lost());
+        drop(pod().lock("indexer").acquire().await.unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_leader_remains_after_each_replica_has_failed() {
         start(start_indexer);
         until("01 00:01").await;

@@ -222,16 +222,27 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
     line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
 
     let failing = source.replacen("    Ok(())", r#"Err(std::io::Error::other("no paper"))"#, 1);
-    project.build(
-        &failing
-            .replace("LockError>", "std::io::Error>")
-            .replace("LockError, ", ""),
-    );
+    let failing = failing
+        .replace("LockError>", "std::io::Error>")
+        .replace("LockError, ", "");
+    project.build(&failing);
     line_with(
         &mut Peer::start(project.command(Some("memory()"))),
         "no paper",
     )
     .await;
+
+    // This subscriber takes its filter from `RUST_LOG`.
+    project.build(&replaced(&failing, "fmt().init()", "fmt::init()"));
+    let readme = read(&repository().join("README.md"));
+    let filter = readme
+        .split('`')
+        .find_map(|code| code.strip_prefix("RUST_LOG="));
+    for (nodes, error) in [("memory()", "no paper"), (&wrong, "password")] {
+        let mut command = project.command(Some(nodes));
+        command.env("RUST_LOG", filter.unwrap());
+        line_with(&mut Peer::start(command), error).await;
+    }
 }
 
 /// No other crate of this project turns on the feature `log` of tracing.
