@@ -78,7 +78,7 @@ impl Acquisition for Locks<'_> {
         } else {
             Strategy::AllAtOnce
         };
-        let is_at_once = is_first
+        let keys_in_parallel = is_first
             && self.turns.len() > 1
             && !watch.expects_contention
             && !self.has_busy_key()
@@ -89,13 +89,14 @@ impl Acquisition for Locks<'_> {
             self.remaining = expects_busy.then(Remaining::default);
         }
         let grants = if options.redis_is_optional {
-            Box::pin(
-                self.caller
-                    .with_outage_fallback(self.acquire_all(strategy, is_at_once, is_last)),
-            )
+            Box::pin(self.caller.with_outage_fallback(self.acquire_all(
+                strategy,
+                keys_in_parallel,
+                is_last,
+            )))
             .await
         } else {
-            self.acquire_all(strategy, is_at_once, is_last).await
+            self.acquire_all(strategy, keys_in_parallel, is_last).await
         };
         if !acquirer.quorum.lifecycle.accepts(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
@@ -103,7 +104,7 @@ impl Acquisition for Locks<'_> {
         let mut error = match grants {
             Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
-                self.share_done(&record, is_at_once);
+                self.share_done(&record, keys_in_parallel);
                 return Err(NotAcquired::Done(record));
             }
             // These errors are specific to this request, so they are not shared with the queued callers.
@@ -191,11 +192,11 @@ impl<'a> Locks<'a> {
     async fn acquire_all(
         &self,
         strategy: Strategy,
-        is_at_once: bool,
+        keys_in_parallel: bool,
         is_last: bool,
     ) -> Result<PerKey<Grant>, NotAcquired> {
         let mut grants = PerKey::new();
-        if is_at_once {
+        if keys_in_parallel {
             grants = Box::pin(self.acquire_at_once(is_last)).await?;
         } else {
             self.request_in_order(&mut grants, strategy).await?;
@@ -309,11 +310,11 @@ impl<'a> Locks<'a> {
     }
 
     /// Passes a last-run record or stored result on to the callers in the local queue.
-    fn share_done(&self, record: &Kept, was_at_once: bool) {
+    fn share_done(&self, record: &Kept, keys_in_parallel: bool) {
         let WaitingCaller {
             acquirer, options, ..
         } = self.caller;
-        if was_at_once {
+        if keys_in_parallel {
             // Make later calls with this key acquire in order, so that they stop at the stored result without locking
             // the remaining keys.
             let now = acquirer.quorum.runtime.now();

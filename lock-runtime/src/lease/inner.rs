@@ -397,7 +397,7 @@ impl LeaseInner {
             grant.releases_in_background = self.options.releases_in_background;
             grant.released_by = released_by.cloned();
             match turn {
-                Some(turn) if may_hand_over => handover::pass_on(turn, grant),
+                Some(turn) if may_hand_over => handover::hand_over_or_release(turn, grant),
                 Some(turn) => Some(handover::release(turn, grant)),
                 None => Some(grant.release()),
             }

@@ -2,6 +2,25 @@
 //!
 //! Locks use the same format as other Redlock libraries: the key holds the owner token and has a TTL in milliseconds.
 //! Services in other languages can therefore share a lock.
+//!
+//! # The route of a request
+//!
+//! It passes through three trait objects, where "go to definition" stops. Paths are relative to this folder.
+//!
+//! Out, on the caller's thread:
+//!
+//! 1. `Inbox::send` in `../../quorum/replies.rs` calls [`RedisNode::send`] through the [`Node`] trait. For a Cluster, with
+//!    `replicas=` or while connecting, that continues in [`send_routed`], on the manager's thread.
+//! 2. [`Server::request`] in `server.rs` encodes the command.
+//! 3. `Connection::request` in `connection/mod.rs` queues it, or writes it directly to an idle socket.
+//!
+//! Back, on the manager's thread:
+//!
+//! 1. `connection/task.rs` writes the queued commands, and reads the responses.
+//! 2. `InFlight::answer` in `connection/in_flight.rs` matches a response to its request.
+//! 3. `Server::read`, called through the `ReadAnswer` trait, converts it to an [`Answer`].
+//! 4. [`ReplyTo::send`] in `../reply.rs` passes that through the `Receive` trait to `Inbox::store`, which wakes the caller
+//!    once the votes decide the round.
 
 pub(crate) mod admin;
 mod cluster;
