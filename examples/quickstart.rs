@@ -1,6 +1,6 @@
 //! Allows only one call of a function at a time for each order, even if your service has many replicas.
 //!
-//! Run it with `cargo run --example quickstart`. It needs no Redis.
+//! Run it with `cargo run -p lock-examples --example quickstart`. It needs no Redis.
 //!
 //! To start from it, copy this file into a new project. `examples/README.md` lists the crates that it needs.
 

@@ -9,7 +9,12 @@ fn first_command() -> Command {
     let mut lines = include_str!("../../../README.md").lines();
     let arguments = lines.find_map(|line| line.strip_prefix("cargo run "));
     let arguments = arguments.unwrap().split('#').next().unwrap();
-    example(arguments.trim().strip_prefix("--example ").unwrap())
+    example(
+        arguments
+            .trim()
+            .strip_prefix("-p lock-examples --example ")
+            .unwrap(),
+    )
 }
 
 #[tokio::test]
