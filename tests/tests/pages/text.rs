@@ -137,7 +137,7 @@ fn every_documented_message_exists() {
         .map(|heading| heading.replace('`', ""));
     // In this section, the first column of each table has messages.
     let (_, tables) = page
-        .split_once("## Reasons of a single server")
+        .split_once("## Per-server errors")
         .expect("the section exists");
     let (tables, _) = tables.split_once("\n## ").expect("another section follows");
     let cells = tables.lines().filter(|line| line.starts_with("| `"));

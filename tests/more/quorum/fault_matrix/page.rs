@@ -22,7 +22,7 @@ fn page() -> String {
 
 **If half or more of the servers fail**, or the only one does, the table shows the result:
 
-- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](promises.md#how-long-a-call-can-take). `NoQuorum` includes [each server's reason](errors.md#reasons-of-a-single-server).
+- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](promises.md#how-long-a-call-can-take). `NoQuorum` includes [each server's reason](errors.md#per-server-errors).
 - If a connection is reset, as an idle one often is on serverless platforms, the call reconnects, releases its owner token, and tries once more with a new token. The reconnect has to finish within `node_timeout`.
 - A call also tries once more if its process was paused during the request, for longer than `ttl` or twice `node_timeout`.
 - `Unreachable` and `NotOwner` are errors of `lease.release()`. A guarded function logs them and still returns its result.

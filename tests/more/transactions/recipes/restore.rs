@@ -6,9 +6,9 @@ use lock_runtime::distributed_lock;
 use lock_tests::processes::lockctl;
 use lock_tests::{DEADLINE, Fleet, eventually};
 
-#[distributed_lock(key = "cron:fee", cron = format!("0 {hour} * * *"), catch_up = "2h", wait = "20s", database = db, transaction = tx)]
-async fn charge_fee(db: PgPool, hour: u64) -> Result<(), Error> {
-    book(tx, "1", "fee").await.map(drop)
+#[distributed_lock(key = "cron:invoices", cron = format!("0 {hour} * * *"), catch_up = "2h", wait = "20s", database = db, transaction = tx)]
+async fn book_invoices(db: PgPool, hour: u64) -> Result<(), Error> {
+    book(tx, "1", "invoice").await.map(drop)
 }
 
 #[tokio::test]
@@ -16,11 +16,11 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
     let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
     let hour = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600 % 24;
     let reader = db.clone();
-    let job = move || charge_fee(db.clone(), hour);
+    let job = move || book_invoices(db.clone(), hour);
     let locks = fleet.patient_manager().await;
     tokio::spawn(locks.repeat(job.clone()));
     eventually(DEADLINE, "the run is recorded", || {
-        fleet.nodes_with("{cron:fee}:lock-record") == 1
+        fleet.nodes_with("{cron:invoices}:lock-record") == 1
     })
     .await;
 
