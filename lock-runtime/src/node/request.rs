@@ -18,8 +18,11 @@ pub(crate) struct Ownership {
     pub(crate) key: Arc<str>,
     pub(crate) token: Token,
     pub(crate) sent_to: SentSet,
-    /// A bit set of the nodes that have been sent more than one release.
+    /// A bit set of the nodes where another release may have overtaken the first one.
     repeated_releases: AtomicU64,
+    /// Whether a later proposal of the result may have freed the lock. That affects only a release that is sent or
+    /// resent afterwards.
+    pub(crate) is_superseded: AtomicBool,
     /// Whether a renewal found a different value under the key, such as the tombstone of a forced release.
     pub(super) was_replaced: AtomicBool,
     /// Set if the caller expects the lock to be busy and wants to learn its remaining TTL.
@@ -37,6 +40,7 @@ impl Ownership {
             token,
             sent_to: SentSet::default(),
             repeated_releases: AtomicU64::new(0),
+            is_superseded: AtomicBool::new(false),
             was_replaced: AtomicBool::new(false),
             remaining: OnceLock::new(),
             result_limit: OnceLock::new(),
@@ -261,7 +265,9 @@ impl NodeCommand {
                 Instant::now() < *until && self.owner.sent_to.mark(node),
                 "the lease has ended",
             ),
-            Action::Release { is_retry: true, .. } => {
+            Action::Release { is_retry, .. }
+                if *is_retry || self.owner.is_superseded.load(Ordering::Acquire) =>
+            {
                 self.owner.record_repeated_release(node);
                 return Ok(());
             }

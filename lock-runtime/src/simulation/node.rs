@@ -135,9 +135,16 @@ impl SimulatedNode {
             self.check_vote(incarnation)?;
         }
         request.begin_send(reply.node())?;
+        let connection = || {
+            self.shared
+                .network()
+                .connection_number(self.client, self.node)
+        };
+        let sent_on = connection();
         let mut response = self.ask(ServerRequest::Lock(Arc::clone(request))).await?;
         if let ServerAnswer::WithoutLock(answer) = response {
-            if self.check_vote(incarnation).is_ok() {
+            // A real connection delivers nothing once it has been replaced.
+            if connection() == sent_on && self.check_vote(incarnation).is_ok() {
                 reply.report_missing_lock();
             }
             response = *answer;

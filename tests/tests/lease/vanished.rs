@@ -145,6 +145,37 @@ async fn another_owner_counts_even_after_the_renewal_is_decided() {
 }
 
 #[tokio::test]
+async fn a_slow_node_counts_even_after_the_result_was_proposed_again() {
+    let fleet = Arc::new(Fleet::start(3));
+    let locks = fleet.patient_manager().await;
+    // A release that is resent after `NOSCRIPT` would follow the second proposal.
+    Box::pin(Kind::Result.call(&locks, "first", false, || ())).await;
+    eventually(DEADLINE, "all nodes have the script", || {
+        fleet.nodes_with("{first}:lock-result") == 3
+    })
+    .await;
+    drop(hold_on_all(&fleet, &locks).await);
+    let in_body = Arc::clone(&fleet);
+    let fault = move || {
+        lock_tests::eventually_blocking(DEADLINE, "all nodes have the lock", || {
+            in_body.nodes_with("pay") == 3
+        });
+        let servers = in_body.servers();
+        for server in servers {
+            server.command::<()>(&["SET", "{pay}:fence", "4000000000000000"]);
+        }
+        for server in &servers[..2] {
+            server.command::<()>(&["DEL", "pay"]);
+        }
+        servers[1].pause();
+    };
+    Box::pin(Kind::Result.call(&locks, "pay", false, fault)).await;
+    assert_eq!(locks.stats().lost, 0);
+    fleet.servers()[1].resume();
+    assert_eq!(losses(&locks).await, 1);
+}
+
+#[tokio::test]
 async fn minorities_of_different_rounds_do_not_add_up() {
     let fleet = Fleet::start(3);
     let locks = fleet.patient_manager().await;

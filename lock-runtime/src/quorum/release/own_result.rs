@@ -1,17 +1,16 @@
 //! The wait for [late responses](crate::quorum::late) to the release that stores a holder's own result.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Release, ReleaseCollector, Releasing};
 use crate::quorum::replies::Inbox;
 
 impl Release {
-    /// Records that a later proposal of the result may free the lock before this release arrives.
+    /// Records that a later proposal of the result may free the lock from now on.
     pub(in crate::quorum) fn supersede(&self) {
-        let Releasing { quorum, owner, .. } = &self.0.collector.releasing;
-        for node in 0..quorum.nodes.len() {
-            owner.record_repeated_release(node);
-        }
+        let owner = &self.0.collector.releasing.owner;
+        owner.is_superseded.store(true, Ordering::Release);
     }
 }
 
