@@ -26,7 +26,7 @@ pub(crate) enum Pause {
 }
 
 /// Charges the client and returns the ticket number. The result is committed together with the payment, so a retry gets
-/// the same ticket. The key excludes only retries of this order, and does not lock the client's account.
+/// the same ticket. The key only deduplicates retries of this order, and does not lock the client's account.
 #[distributed_lock(key = "order:{order.id}", ttl = "30s", wait = "30s", max_hold = "1m", remember = "24h",
     database = db, transaction = tx, redis = optional)]
 async fn pay(db: SqlitePool, order: Order) -> Result<i64> {

@@ -18,7 +18,7 @@ pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, Chec
     book(&mut *shop.pool.acquire().await?, sale).await
 }
 
-/// This key excludes only retries of one order. The stock is protected by the lock of `checkout`.
+/// This key only deduplicates retries of one order. The stock is protected by the lock of `checkout`.
 #[distributed_lock(
     key = "checkout:{order.user_id}:{idempotency_key}",
     ttl = "5s",

@@ -2,7 +2,7 @@
 //! payments that are left open.
 //!
 //! See `docs/other-providers.md` for an explanation. Every replica must start the job, as `serve.rs` does.
-//! A payment's key excludes only its own retries, and does not lock the customer's wallet.
+//! A payment's key only deduplicates its own retries, and does not lock the customer's wallet.
 
 use std::sync::Arc;
 use std::time::Duration;

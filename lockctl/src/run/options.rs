@@ -11,7 +11,7 @@ use crate::settings::duration;
 
 const AFTER_HELP: &str = "\
 Write shell code as -- sh -c '…', or your shell runs its |, >, && and ; outside the lock, even if the job is skipped.
-For a pipeline, write -- bash -o pipefail -c '…', or only its last command can fail the run.
+Join commands with &&, and write a pipeline as -- bash -o pipefail -c '…', or only the last command can fail the run.
 
 The command's environment has LOCK_KEY and a fencing token in LOCK_FENCE.
 With --cron, or a timestamp as --tick, LOCK_DUE is the due time.

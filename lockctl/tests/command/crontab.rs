@@ -32,7 +32,7 @@ fn a_host_that_skips_leaves_the_output_alone() {
 #[test]
 fn three_hosts_write_one_whole_backup() {
     let script = "provide pg_dump 'echo run >> runs; seq 1000'
-        job & job & job & wait; job
+        job & first=$!; job & second=$!; job; wait $first; wait $second; job
         cat runs; gunzip < shop.gz | wc -l";
     assert_eq!(output_of("0 4 * * *", script), "run\n1000\n");
 }

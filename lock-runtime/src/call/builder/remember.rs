@@ -64,7 +64,7 @@ impl LockRequest {
     /// Those calls do not run their closure. Errors are not stored, so a failed call can be retried. The closure runs
     /// as with [`finish_on_cancel`](#method.finish_on_cancel).
     ///
-    /// The key excludes only retries of one request, so it does not lock an account that several requests change.
+    /// The key only deduplicates retries of one request, so it does not lock an account that several requests change.
     ///
     /// With several keys, the request also needs a transaction and a [`request`](Self::request). The result is stored
     /// under the first key, so every retry must list the same key first. Do not take the keys from a set.

@@ -1,7 +1,8 @@
 //! Releases a lock on the nodes.
 //!
-//! When a function ends, `Guard::finish` calls `Lease::finish`, `LeaseInner::release` and
-//! `handover::hand_over_or_release` in turn. Unless a local caller takes the lock over, `Grant::release` then leads here.
+//! A plain call gets here through `Guard::finish` → `Guard::end` → `Lease::finish` → `Lease::release_and_confirm` →
+//! `LeaseInner::release` → `handover::hand_over_or_release` → `Grant::release`. A successful job or a call with several
+//! keys skips the handover, and a result goes through `Grant::store`.
 //!
 //! A release starts synchronously, so it can start from `Drop`, and never overtakes the request for the lock. Waiting
 //! for the responses is optional. It takes this route, on which it normally never waits:
