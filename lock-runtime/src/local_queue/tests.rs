@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -70,8 +71,9 @@ impl Fixture {
 }
 
 fn record_lease(turn: &Turn, left: Duration) {
+    static METERS: LazyLock<Meters> = LazyLock::new(Meters::new);
     let now = time::now().into_std();
-    let losses = CallLosses::new("", &Meters::new().of(""));
+    let losses = CallLosses::new("", &METERS.of(""));
     let lease = Arc::new(Tenure::new(Expiry::new(now, now + left, None), losses));
     turn.record_lease(&lease, now);
 }

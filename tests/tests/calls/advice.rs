@@ -111,7 +111,7 @@ async fn full_nodes_advise_a_separate_redis() {
 }
 
 #[tokio::test]
-async fn the_readme_gets_an_http_status_out_of_anyhow() {
+async fn the_guide_gets_an_http_status_out_of_anyhow() {
     let status = |error: anyhow::Error| error.downcast_ref().map_or(500, LockError::http_status);
     let outage = LockManager::unavailable()
         .lock("k")
@@ -120,8 +120,8 @@ async fn the_readme_gets_an_http_status_out_of_anyhow() {
         .unwrap_err();
     assert_eq!(status(outage.into()), 503);
     assert_eq!(status(anyhow::anyhow!("declined")), 500);
-    let readme = include_str!("../../../README.md");
+    let guide = include_str!("../../../docs/payments.md");
     assert!(
-        readme.contains("error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)")
+        guide.contains("error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)")
     );
 }
