@@ -91,8 +91,7 @@ impl Guard {
             lease.end_run(BodyEnd::Panicked);
         } else {
             lease.end_run(BodyEnd::Cancelled);
-            lease.quorum.counters.cancelled.add();
-            lease.metrics.cancelled(Cancellation::Stopped);
+            count_cancellation(lease);
         }
     }
 
@@ -149,6 +148,36 @@ impl Guard {
         if self.request.options.storage != Storage::Nodes {
             self.lease().inner().metrics.transaction(outcome);
         }
+    }
+}
+
+fn count_cancellation(lease: &LeaseInner) {
+    lease.quorum.counters.cancelled.add();
+    lease.metrics.cancelled(Cancellation::Stopped);
+}
+
+/// Reports a body or commit whose task was dropped by its runtime.
+pub(super) fn report_runtime_end(lease: &LeaseInner) {
+    // A shutdown has already reported the work that outlasted its grace period.
+    if lease.quorum.lifecycle.is_stopped() {
+        return;
+    }
+    match lease.run.ended.get().map(|end| end.body) {
+        // Only the release was left, which does not depend on the task.
+        Some(BodyEnd::Returned | BodyEnd::Lost) => return,
+        // Dropping the body has counted it.
+        Some(BodyEnd::Cancelled) => {}
+        // The task was committing or had not started, or the runtime is dropped by a thread that panics.
+        None | Some(BodyEnd::Panicked) => count_cancellation(lease),
+    }
+    lease.quorum.counters.failed_without_caller.add();
+    let name = lease.options.name;
+    if let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
+        tracing::error!(
+            name,
+            left_out,
+            "function stopped halfway, because its tokio runtime ended; call shutdown before main returns or the web server stops its workers"
+        );
     }
 }
 

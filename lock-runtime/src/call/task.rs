@@ -17,7 +17,7 @@ use tracing::{Dispatch, Instrument, Span, dispatcher};
 
 use super::Guard;
 use super::body::LeaseShare;
-use super::report::report_without_caller;
+use super::report::{report_runtime_end, report_without_caller};
 use crate::error::{LockError, panic_text};
 use crate::jobs::repeat::feedback::Reports;
 use crate::lease::{Lease, current};
@@ -46,6 +46,7 @@ impl Guard {
         let subscriber = has_subscriber().then(|| dispatcher::get_default(Dispatch::clone));
         let mut task_output = TaskOutput {
             outcome: None,
+            has_finished: false,
             failure,
             lease: Arc::clone(&lease),
             span: Span::current(),
@@ -60,6 +61,7 @@ impl Guard {
                 Either::Left((_, work)) => work.await,
                 Either::Right((outcome, _)) => outcome,
             });
+            task_output.has_finished = true;
             task_output
         };
         let task = Reports::propagate(task).in_current_span();
@@ -87,8 +89,10 @@ impl Guard {
 }
 
 /// The output of a body's task. If no caller takes the outcome, dropping this value counts it and logs any failure.
+/// It also reports a task that its runtime drops unfinished.
 struct TaskOutput<T, D: Fn(&T) -> Option<String>> {
     outcome: Option<thread::Result<Result<T, LockError>>>,
+    has_finished: bool,
     failure: D,
     lease: Arc<Lease>,
     /// The caller's span. It is stored along with the subscriber, because the runtime drops this value outside both.
@@ -96,10 +100,21 @@ struct TaskOutput<T, D: Fn(&T) -> Option<String>> {
     subscriber: Option<Dispatch>,
 }
 
+impl<T, D: Fn(&T) -> Option<String>> TaskOutput<T, D> {
+    fn in_callers_span(&self, report: impl FnOnce()) {
+        match &self.subscriber {
+            Some(subscriber) => dispatcher::with_default(subscriber, || self.span.in_scope(report)),
+            None => report(),
+        }
+    }
+}
+
 impl<T, D: Fn(&T) -> Option<String>> Drop for TaskOutput<T, D> {
     fn drop(&mut self) {
+        let lease = self.lease.inner();
         let (outcome, error) = match &self.outcome {
-            None => return,
+            None if self.has_finished => return,
+            None => return self.in_callers_span(|| report_runtime_end(lease)),
             // The user's `Display` implementation may panic.
             Some(Ok(Ok(output))) => match catch_unwind(AssertUnwindSafe(|| (self.failure)(output)))
             {
@@ -109,10 +124,6 @@ impl<T, D: Fn(&T) -> Option<String>> Drop for TaskOutput<T, D> {
             Some(Ok(Err(lost))) => (Cancellation::Failed, Some(lost.to_string())),
             Some(Err(panic)) => (Cancellation::Panicked, Some(panic_text(&**panic))),
         };
-        let report = || report_without_caller(self.lease.inner(), outcome, error.as_deref());
-        match &self.subscriber {
-            Some(subscriber) => dispatcher::with_default(subscriber, || self.span.in_scope(report)),
-            None => report(),
-        }
+        self.in_callers_span(|| report_without_caller(lease, outcome, error.as_deref()));
     }
 }

@@ -1,4 +1,4 @@
-//! The progress of a job's run, which its log lines describe.
+//! The progress of a job's run, which its log lines describe. Other calls only record how their body ended.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,13 +48,12 @@ impl LeaseInner {
         is_takeover.store(!has_succeeded, Ordering::Release);
     }
 
-    /// Records how the body of a job has ended, unless that is already known.
+    /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is
+    /// stored.
     pub(crate) fn end_run(&self, body: BodyEnd) {
-        if self.options.is_job() {
-            self.run.ended.get_or_init(|| RunEnd {
-                body,
-                was_shutting_down: self.is_shutting_down(),
-            });
-        }
+        self.run.ended.get_or_init(|| RunEnd {
+            body,
+            was_shutting_down: self.is_shutting_down(),
+        });
     }
 }

@@ -41,9 +41,10 @@ counters! {
     lost,
     /// Functions and leases stopped at the end of a shutdown's grace period.
     stopped,
-    /// Functions cancelled partway through because their caller was dropped.
+    /// Functions cancelled partway through because their caller was dropped or their tokio runtime ended.
     cancelled,
-    /// Database commits and `on_cancel = finish` functions that failed or panicked after their caller was dropped.
+    /// Database commits and `on_cancel = finish` functions that failed or panicked after their caller was dropped, or
+    /// whose tokio runtime ended first.
     failed_without_caller,
     /// `remember` results that the quorum or the database did not confirm in time. Their functions may run again.
     results_unconfirmed,

@@ -4,6 +4,7 @@ mod cards;
 mod durability;
 mod outage;
 mod rule;
+mod runtime_end;
 mod support;
 mod ticks;
 

@@ -1,0 +1,138 @@
+//! A body or a commit that should finish is reported if its tokio runtime ends first.
+
+use super::support::*;
+use lock_runtime::distributed_lock;
+use lock_tests::{DEADLINE, Fleet, logs};
+use std::future::pending;
+use std::sync::Arc;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn paused_runtime() -> Runtime {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_all().start_paused(true).build().unwrap()
+}
+
+fn reports() -> Vec<String> {
+    let log = logs::captured();
+    let lines = log.lines().filter(|line| line.contains("stopped halfway"));
+    lines.map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn assert_reported(name: &str, locks: &LockManager, count: u64) {
+    let mut lines = reports();
+    lines.retain(|line| line.contains(name));
+    assert_eq!(lines.len(), 1, "{name}: {}", logs::captured());
+    for part in ["ERROR", "tokio runtime ended", "call shutdown"] {
+        assert!(lines[0].contains(part), "{lines:?}");
+    }
+    let stats = locks.stats();
+    assert_eq!(
+        (stats.cancelled, stats.failed_without_caller),
+        (count, count)
+    );
+}
+
+#[distributed_lock(key = "order:{id}", ttl = "30s", on_cancel = finish)]
+async fn ship(id: u32, panics: bool) -> Result<(), LockError> {
+    sleep(100 * SECOND).await;
+    assert!(!panics, "as planned");
+    Ok(())
+}
+
+#[distributed_lock(key = "pay:{id}", ttl = "30s", remember = "1h")]
+async fn pay(id: u32) -> Result<(), LockError> {
+    pending().await
+}
+
+/// One caller is gone, as after a disconnect, and the other is dropped with the runtime, as when `main` returns.
+#[test]
+fn a_body_is_reported_once_with_or_without_its_caller() {
+    logs::capture();
+    let call = async |name, id| match name {
+        "::ship" => ship(id, false).await,
+        _ => pay(id).await,
+    };
+    for name in ["::ship", "::pay"] {
+        let runtime = paused_runtime();
+        let locks = runtime.block_on(async {
+            let locks = alone();
+            tokio::spawn(locks.scope(call(name, 1)));
+            let dropped = timeout(SECOND, locks.scope(call(name, 2)));
+            dropped.await.unwrap_err();
+            locks
+        });
+        drop(runtime);
+        assert_reported(name, &locks, 2);
+    }
+}
+
+#[test]
+fn a_commit_is_reported() {
+    logs::capture();
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let locks = alone();
+    let _postgres = runtime.block_on(async {
+        let (postgres, db) = start().await;
+        let gate = hold_commits(&postgres, &db).await;
+        let call = locks.lock("k").name("debit").ttl(TTL).transaction(db);
+        let call = call.run(|tx, _| Box::pin(book(tx, "a", "1")));
+        tokio::select! {
+            ended = call => panic!("{ended:?}"),
+            () = until(&postgres, WAITING, "1") => {}
+        }
+        tokio::spawn(async move { (pending::<()>().await, gate) });
+        postgres
+    });
+    drop(runtime);
+    assert_reported("debit", &locks, 1);
+}
+
+#[test]
+fn other_endings_are_not_reported() {
+    logs::capture();
+    let runtime = paused_runtime();
+    runtime.block_on(async {
+        let locks = alone();
+        for panics in [false, true] {
+            let called = tokio::spawn(locks.scope(ship(1, panics))).await;
+            assert_eq!(called.is_err(), panics);
+            let dropped = timeout(SECOND, locks.scope(ship(1, panics)));
+            dropped.await.unwrap_err();
+            sleep(HOUR).await;
+        }
+        // The end of the grace period cancels the first body. The second one outlasts it.
+        tokio::spawn(locks.scope(pay(1)));
+        let persistent = locks.lock("k").on_lost(lock_runtime::OnLost::Continue);
+        tokio::spawn(persistent.finish_on_cancel().run(|_| pending::<()>()));
+        sleep(SECOND).await;
+        assert_eq!(locks.shutdown(SECOND).await.stopped, 2);
+    });
+    drop(runtime);
+    assert_eq!(reports(), [""; 0]);
+}
+
+#[test]
+fn a_body_that_only_waits_for_its_release_is_not_reported() {
+    logs::capture();
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let fleet = Arc::new(Fleet::start(1));
+    runtime.block_on(async {
+        let locks = fleet.patient_manager().await;
+        let (fleet, has_ended) = (Arc::clone(&fleet), Arc::new(Notify::new()));
+        let end = Arc::clone(&has_ended);
+        let call = locks.lock("k").ttl(TTL).finish_on_cancel();
+        let call = tokio::spawn(call.run(async move |_| {
+            fleet.servers()[0].pause();
+            end.notify_one();
+        }));
+        timeout(DEADLINE, has_ended.notified()).await.unwrap();
+        assert!(!call.is_finished());
+    });
+    drop(runtime);
+    assert_eq!(reports(), [""; 0]);
+}
