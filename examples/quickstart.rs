@@ -36,6 +36,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for outcome in [first, second, other] {
         println!("{}", outcome.unwrap_or_else(|error| error.to_string()));
     }
-    locks.shutdown(Duration::from_secs(25)).await;
+    locks.shutdown(Duration::from_secs(20)).await;
     Ok(())
 }

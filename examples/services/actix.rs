@@ -15,7 +15,7 @@ use lock_runtime::{LockManager, install};
 use payment::{Outcome, Payment, status};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
-use stop::{serve_then_shut_down, sigterm};
+use stop::{serve_then_shut_down, stop_signal};
 use tokio::runtime::Handle;
 
 #[derive(serde::Deserialize)]
@@ -38,8 +38,8 @@ async fn handle(
     let Some(payment) = Payment::new(customer, key, order.cents) else {
         return HttpResponse::BadRequest().body("send an Idempotency-Key of 1 to 255 characters");
     };
-    // Spawn on the main runtime. During shutdown, a worker's runtime ends with its last connection, which would cancel
-    // a payment whose client has disconnected.
+    // Spawn on the main runtime, because this service stops its workers first. That would cancel a payment whose client
+    // has disconnected, and close the database connections that the worker has opened.
     let paid = main_runtime
         .spawn(accept(Shop::clone(&shop), payment))
         .await;
@@ -69,7 +69,7 @@ async fn main() -> anyhow::Result<()> {
             .app_data(main_runtime.clone())
             .route("/pay", post().to(handle))
     })
-    .shutdown_signal(sigterm()?)
+    .shutdown_signal(stop_signal()?)
     .bind(setting("LISTEN")?)?;
     serve_then_shut_down(server.run(), &shop, &locks).await
 }

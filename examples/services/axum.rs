@@ -24,7 +24,7 @@ use lock_runtime::{LockManager, install};
 use payment::{Outcome, Payment, status};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
-use stop::{serve_then_shut_down, sigterm};
+use stop::{serve_then_shut_down, stop_signal};
 
 #[derive(serde::Deserialize)]
 struct Order {
@@ -64,6 +64,6 @@ async fn main() -> anyhow::Result<()> {
     let routes = Router::new().route("/pay", post(handle));
     let routes = routes.with_state(shop.clone());
     let listener = tokio::net::TcpListener::bind(setting("LISTEN")?).await?;
-    let server = axum::serve(listener, routes).with_graceful_shutdown(sigterm()?);
-    serve_then_shut_down(server, &shop, &locks).await
+    let server = axum::serve(listener, routes).with_graceful_shutdown(stop_signal()?);
+    serve_then_shut_down(server.into_future(), &shop, &locks).await
 }

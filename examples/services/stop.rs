@@ -5,49 +5,62 @@ use std::time::Duration;
 
 use lock_runtime::LockManager;
 use tokio::signal;
-use tokio::time::{Instant, sleep_until};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::shop::Shop;
 
-/// How long running work gets to finish at shutdown. By default, Kubernetes kills the process 30 seconds after
-/// `SIGTERM`.
-const GRACE_PERIOD: Duration = Duration::from_secs(25);
+/// How long after the signal running work is cancelled. By default, Kubernetes kills the process after 30 seconds.
+const DEADLINE: Duration = Duration::from_secs(25);
 
-/// Returns a future that completes on `SIGTERM`, or on Ctrl-C on Windows.
-pub(crate) fn sigterm() -> io::Result<impl Future<Output = ()>> {
+/// How much of that time the server gets to close its connections.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the server gets to send the responses of the last payments.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a future that completes on `SIGTERM` or Ctrl-C.
+pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
     #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    let (mut terminate, mut interrupt) = (
+        signal::unix::signal(signal::unix::SignalKind::terminate())?,
+        signal::unix::signal(signal::unix::SignalKind::interrupt())?,
+    );
     #[cfg(windows)]
-    let mut terminate = signal::windows::ctrl_c()?;
+    let (mut terminate, mut interrupt) = (
+        signal::windows::ctrl_shutdown()?,
+        signal::windows::ctrl_c()?,
+    );
     Ok(async move {
-        terminate.recv().await;
+        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     })
 }
 
-/// Runs `server`, which must stop on `SIGTERM`, and then shuts down the lock manager. The two share one deadline,
-/// `GRACE_PERIOD` after the signal.
-pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error>>(
-    server: impl IntoFuture<Output = Result<(), E>>,
+/// Runs `server`, which must stop on [`stop_signal`], and then shuts down the lock manager.
+pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error> + Send + 'static>(
+    server: impl Future<Output = Result<(), E>> + Send + 'static,
     shop: &Shop,
     locks: &LockManager,
 ) -> anyhow::Result<()> {
-    let signal = sigterm()?;
-    let mut deadline = None;
-    let grace_elapsed = async {
-        signal.await;
-        sleep_until(*deadline.insert(Instant::now() + GRACE_PERIOD)).await;
+    let signal = stop_signal()?;
+    let mut server = JoinSet::from_iter([server]);
+    let mut outcome = Ok(Ok(()));
+    let mut until_server_ends = async || {
+        if let Some(ended) = server.join_next().await {
+            outcome = ended;
+        }
     };
-    let drained = async {
-        server.await.map_err(Into::into)?;
-        shop.until_idle().await
-    };
-    let outcome = tokio::select! {
-        outcome = drained => outcome,
-        () = grace_elapsed => Ok(()),
-    };
-    // The recovery job may still be charging a card, so give it the rest of the grace period.
-    let left = deadline.map_or(GRACE_PERIOD, |deadline| deadline - Instant::now());
-    let stopped = locks.shutdown(left).await.stopped;
+    tokio::select! { () = signal => {}, () = until_server_ends() => {} }
+    let deadline = Instant::now() + DEADLINE;
+
+    // This wait is short, because a connection may never end.
+    let _ = timeout(DRAIN_TIMEOUT, until_server_ends()).await;
+    // A card payment takes one lock to charge and another to book, and `shutdown` would reject the second.
+    let _ = timeout_at(deadline, shop.until_idle()).await;
+    // The recovery job may still be charging a card, so give it the rest of the time.
+    let stopped = locks.shutdown(deadline - Instant::now()).await.stopped;
+    let _ = timeout(RESPONSE_TIMEOUT, until_server_ends()).await;
+
     anyhow::ensure!(stopped == 0, "{stopped} payments were stopped halfway");
-    outcome
+    outcome?.map_err(Into::into)
 }

@@ -15,7 +15,7 @@ use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
-use stop::{serve_then_shut_down, sigterm};
+use stop::{serve_then_shut_down, stop_signal};
 use tonic::{Request, Response, Status, transport::Server};
 
 #[tonic::async_trait]
@@ -51,6 +51,6 @@ async fn main() -> anyhow::Result<()> {
     let shop = start(&locks).await?;
     let service = PaymentsServer::new(shop.clone());
     let address = setting("LISTEN")?.parse()?;
-    let server = Server::builder().serve_with_shutdown(address, service, sigterm()?);
+    let server = Server::builder().serve_with_shutdown(address, service, stop_signal()?);
     serve_then_shut_down(server, &shop, &locks).await
 }

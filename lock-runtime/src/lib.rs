@@ -22,7 +22,7 @@
 //! # */ let locks = LockManager::in_memory();
 //!     install(locks.clone())?;
 //!     assert_eq!(update(42).await?, 42);
-//!     locks.shutdown(std::time::Duration::from_secs(25)).await;
+//!     locks.shutdown(std::time::Duration::from_secs(20)).await;
 //!     Ok(())
 //! }
 //! ```

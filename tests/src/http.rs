@@ -45,6 +45,15 @@ pub async fn send(address: &str, what: &str, body: &str) -> TcpStream {
     sent.expect("the service listens")
 }
 
+/// Opens a connection whose request never ends. Like an event stream, it keeps a graceful shutdown waiting.
+pub async fn send_half_a_request(address: &str) -> TcpStream {
+    let stream = TcpStream::connect(address).await;
+    let mut stream = stream.expect("the service listens");
+    let written = stream.write_all(b"POST / HTTP/1.1\r\n").await;
+    written.expect("the service reads");
+    stream
+}
+
 /// Waits for the response to the request that was sent on this connection.
 pub async fn answer(stream: TcpStream) -> Response {
     try_answer(stream).await.expect("an answer")

@@ -57,7 +57,7 @@ use shutdown::shut_down;
 /// let locks = lock_runtime::LockManager::in_memory(); // in production: LockManager::from_env()?
 /// let order = locks.lock("order:1").ttl(Duration::from_secs(8));
 /// assert_eq!(order.run(|_| async { "shipped" }).await?, "shipped");
-/// assert_eq!(locks.shutdown(Duration::from_secs(25)).await.left, 0);
+/// assert_eq!(locks.shutdown(Duration::from_secs(20)).await.left, 0);
 /// # Ok(()) }
 /// ```
 #[doc(alias = "redlock")]
@@ -221,8 +221,8 @@ impl LockManager {
     /// use std::time::Duration;
     ///
     /// # async fn stop(locks: lock_runtime::LockManager) {
-    /// // Kubernetes sends SIGTERM, and kills after `terminationGracePeriodSeconds`, by default 30.
-    /// let shutdown = locks.shutdown(Duration::from_secs(25)).await;
+    /// // By default, Kubernetes kills the process 30 seconds after SIGTERM, and the web server needs some of them.
+    /// let shutdown = locks.shutdown(Duration::from_secs(20)).await;
     /// if shutdown.stopped > 0 {
     ///     eprintln!("{} guarded calls did not end in time", shutdown.stopped);
     /// }

@@ -3,6 +3,7 @@
 use super::gate::Fault::{self, FailRequest, FailResponse, HoldRequest, HoldResponse};
 use super::shop::{Shop, assert_reply};
 use super::{CHALLENGED, DECLINED, VISA};
+use lock_tests::http::send_half_a_request;
 use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, Disk, eventually, eventually_async};
 
@@ -132,6 +133,7 @@ async fn the_audit_fails_if_an_intent_is_confirmed_before_it_is_stored() {
 #[tokio::test]
 async fn sigterm_waits_for_payments_even_if_their_client_has_disconnected() {
     let (shop, [mut replica, _second, _third]) = Shop::start().await;
+    let _stalled = send_half_a_request(&shop.address(0)).await;
     let (gone, waiting) = (shop.place().await, shop.place().await);
     shop.stripe.plan(gone, "create", HoldResponse);
     shop.stripe.plan(waiting, "confirm", HoldResponse);
@@ -147,7 +149,13 @@ async fn sigterm_waits_for_payments_even_if_their_client_has_disconnected() {
         shop.stripe.release();
     });
     assert_reply(&reply, 200, "paid");
-    assert!(replica.finish().await.0.success());
+    assert!(
+        replica
+            .finish_within(DEADLINE + DEADLINE / 3)
+            .await
+            .0
+            .success()
+    );
     assert_eq!(shop.state(gone).await, "paid");
     shop.audit().await;
 }

@@ -78,8 +78,12 @@ impl Shop {
         command
     }
 
+    pub(super) fn address(&self, replica: usize) -> String {
+        self.ports[replica][0].address().to_string()
+    }
+
     pub(super) fn request(&self, replica: usize, method: Method, path: &str) -> RequestBuilder {
-        let address = self.ports[replica][0].address();
+        let address = self.address(replica);
         self.client
             .request(method, format!("http://{address}{path}"))
     }

@@ -181,6 +181,10 @@ pub(super) struct Service {
 }
 
 impl Service {
+    pub(super) fn address(&self) -> String {
+        self.port.address().to_string()
+    }
+
     /// Returns when the process can make payments.
     pub(super) async fn start(&self) -> Peer {
         self.start_with_log(Stdio::inherit()).await
@@ -197,7 +201,7 @@ impl Service {
         command
             .stderr(log)
             .envs(self.variables.clone())
-            .env("LISTEN", self.port.address().to_string());
+            .env("LISTEN", self.address());
         let process = Peer::start(command);
         eventually_async(2 * DEADLINE, "a payment succeeds", || async {
             self.status(PROBE, 1).await == Some(200)
@@ -224,7 +228,7 @@ impl Service {
     /// Returns `None` if the connection ends without an answer. Dropping the future hangs up.
     pub(super) async fn pay(&self, payment: &str, cents: u32) -> Option<Answer> {
         let (customer, key) = payment.split_once(':').unwrap();
-        let address = self.port.address().to_string();
+        let address = self.address();
         if self.framework == "tonic" {
             let mut client = example("tonic_client");
             client.args([&address, customer, key, &cents.to_string()]);

@@ -6,6 +6,7 @@ pub mod payments;
 pub mod port;
 pub mod program;
 pub mod replicas;
+pub mod stops;
 pub mod wall_clock;
 
 use crate::child::ChildProcess;
@@ -155,6 +156,12 @@ impl Peer {
     pub fn terminate(&mut self) {
         self.was_terminated = true;
         self.child.signal(Signal::TERM);
+    }
+
+    /// Asks the process to end with `SIGINT`, like Ctrl-C.
+    pub fn interrupt(&mut self) {
+        self.was_terminated = true;
+        self.child.signal(Signal::INT);
     }
 
     /// Pauses the process with `SIGSTOP`. Returns when it has stopped.

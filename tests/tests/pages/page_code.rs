@@ -2,8 +2,12 @@
 
 use super::text::{anchor, files, pages, read, repository};
 
-/// Pages that print parts of these files. All other pages with Rust are doctests.
-const EXCERPTS: [(&str, &[&str]); 6] = [
+/// Pages that print parts of these files. All other Rust code is in doctests.
+const EXCERPTS: [(&str, &[&str]); 7] = [
+    (
+        "docs/handlers.md",
+        &["README.md", "tests/more/payments/recipes/actix_handler.rs"],
+    ),
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
         "docs/payments.md",
@@ -51,7 +55,7 @@ fn the_rust_of_each_page_is_compiled() {
             assert!(!language.is_empty(), "{name}: no language: {code}");
             if language.starts_with("rust") {
                 count += 1;
-                assert!(!language.contains("ignore"), "{name}: {code}");
+                let is_doctest = is_doctest && !language.contains("ignore");
                 for item in code.split("\n\n") {
                     let is_compiled = is_doctest || sources.contains(item.trim_end());
                     assert!(is_compiled, "{name} prints what no file has:\n{item}");

@@ -22,7 +22,8 @@ use axum::Router;
 use lock_runtime::{LockManager, install};
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use fake_stripe::FakeStripe;
 use recovery::Recovery;
@@ -36,8 +37,14 @@ const POOL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long running work gets to finish at shutdown. By default, Kubernetes kills the process 30 seconds after SIGTERM.
-const GRACE_PERIOD: Duration = Duration::from_secs(25);
+/// How long after the stop signal running work is cancelled. By default, Kubernetes kills the process after 30 seconds.
+const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(25);
+
+/// How much of that time open requests get before the lock manager rejects their calls.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the server gets to send the responses of the last payments.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -100,14 +107,16 @@ async fn serve(listener: TcpListener, routes: Router, locks: &LockManager) -> Re
     let (signal, also_signal) = (stop_signal()?, stop_signal()?);
     println!("listening on http://{}", listener.local_addr()?);
     let server = axum::serve(listener, routes).with_graceful_shutdown(also_signal);
-    let server = tokio::spawn(server.into_future());
+    let mut server = JoinSet::from_iter([server.into_future()]);
     signal.await;
-    let deadline = Instant::now() + GRACE_PERIOD;
-    if timeout_at(deadline, server).await.is_err() {
-        tracing::warn!("some requests did not finish within the grace period");
-    }
-    // Wait for the recovery job's tasks, and for payments whose client has disconnected.
+    let deadline = Instant::now() + SHUTDOWN_DEADLINE;
+    // This wait is short, because a connection may never end and the recovery job keeps starting.
+    let _ = timeout(DRAIN_TIMEOUT, server.join_next()).await;
+    // Wait for the recovery job's tasks and for running payments, even if their client has disconnected.
     let stopped = locks.shutdown(deadline - Instant::now()).await.stopped;
+    if timeout(RESPONSE_TIMEOUT, server.join_next()).await.is_err() {
+        tracing::warn!("some connections were still open at the end of the shutdown");
+    }
     ensure!(
         stopped == 0,
         "{stopped} calls were cancelled; the recovery job will close their orders"

@@ -4,6 +4,8 @@ use super::EACH;
 use crate::payments::provider::LIMIT;
 use crate::payments::service::Backend;
 use futures_util::future::join_all;
+use lock_tests::DEADLINE;
+use lock_tests::http::send_half_a_request;
 
 pub(super) async fn hang_up_and_rollout(framework: &'static str) {
     let backend = Backend::start(1).await;
@@ -43,6 +45,22 @@ pub(super) async fn hang_up_and_rollout(framework: &'static str) {
         }
     }
     assert_eq!(new.status("1:same-balance", LIMIT).await, Some(402));
+}
+
+pub(super) async fn interrupt(framework: &'static str) {
+    let backend = Backend::start(1).await;
+    let service = backend.service(framework);
+    let mut process = service.start().await;
+    let _stalled = send_half_a_request(&service.address()).await;
+    backend.hold(&service, process.pid());
+    let (answer, ()) = tokio::join!(service.pay("2:a", 500), async {
+        backend.until_held(1).await;
+        process.interrupt();
+        service.until_closed().await;
+        backend.release();
+        assert!(process.finish_within(2 * DEADLINE).await.0.success());
+    });
+    backend.assert_paid_once("2:a", answer).await;
 }
 
 pub(super) async fn keys_and_refusals(framework: &'static str) {

@@ -11,7 +11,8 @@ use super::SECOND;
 use super::provider::{http, id};
 use super::service::{Backend, Service};
 use futures_util::future::join_all;
-use lock_tests::{DEADLINE, Disk, RedisServer, eventually, eventually_async};
+use lock_tests::processes::{example, stops};
+use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually, eventually_async};
 
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
@@ -246,12 +247,28 @@ async fn a_process_that_freezes_for_longer_than_the_ttl_books_nothing_until_a_re
     backend.assert_paid_once("1:a", answer).await;
 }
 
+#[tokio::test]
+async fn the_printed_actix_handler_cuts_off_no_work() {
+    let postgres = Postgres::start();
+    stops::assert_no_work_is_cut_off(|| {
+        let mut command = example("actix_handler");
+        command.env("DATABASE_URL", postgres.url());
+        command
+    })
+    .await;
+}
+
 macro_rules! tests_of {
     ($($framework:ident),+) => {$(
         mod $framework {
             #[tokio::test]
             async fn a_payment_survives_a_hang_up_and_a_rollout() {
                 super::each_framework::hang_up_and_rollout(stringify!($framework)).await;
+            }
+
+            #[tokio::test]
+            async fn ctrl_c_finishes_a_payment_although_a_connection_stays_open() {
+                super::each_framework::interrupt(stringify!($framework)).await;
             }
 
             #[tokio::test]

@@ -3,10 +3,9 @@
 use super::project::{Project, Source, block};
 use crate::pages::text::{read, repository};
 use futures_util::future::join_all;
-use lock_tests::http::{ask, send};
-use lock_tests::processes::Peer;
-use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually_async, stays};
-use std::time::Duration;
+use lock_tests::http::{ask, send, send_half_a_request};
+use lock_tests::processes::{Peer, stops};
+use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually_async};
 
 /// The `cargo add` lines for a section of the README. Those of the first program come first.
 fn readme_lines(heading: &str) -> String {
@@ -107,25 +106,24 @@ async fn the_first_function_excludes_a_second_process_when_installed_from_the_pa
     excludes_a_second_process(Source::Package, "from_package").await;
 }
 
-/// Starts the README's handler on a free port.
-async fn handler(project: &Project, source: &str, fleet: &Fleet) -> (Peer, String) {
+/// Makes the README's handler listen on a free port, and print its address.
+fn on_a_free_port(source: &str) -> String {
     let bound = r#":0").await?; println!("{}", listener.local_addr()?);"#;
-    project.build(&replaced(source, r#":8080").await?;"#, bound));
-    let mut service = Peer::start(project.command(Some(&fleet.lock_nodes())));
-    let address = service.line().await;
-    (service, address)
+    replaced(source, r#":8080").await?;"#, bound)
 }
 
 #[tokio::test]
-async fn the_handler_survives_an_outage_a_disconnect_and_sigterm() {
+async fn the_handler_survives_an_outage_and_each_way_to_stop_it() {
     let (project, source) = readme("handler", "A handler");
     assert_outage_is_503(&project, &source).await;
-    assert_order_is_finished(&project, &source).await;
+    assert_no_work_is_cut_off(&project, &source).await;
 }
 
 async fn assert_outage_is_503(project: &Project, source: &str) {
     let fleet = Fleet::start(1);
-    let (_service, address) = handler(project, source, &fleet).await;
+    project.build(&on_a_free_port(source));
+    let mut service = Peer::start(project.command(Some(&fleet.lock_nodes())));
+    let address = service.line().await;
     assert_eq!(
         ask(&address, "POST /buy/7", "").await.body,
         "product 7 is ordered"
@@ -138,30 +136,45 @@ async fn assert_outage_is_503(project: &Project, source: &str) {
     );
 }
 
-async fn assert_order_is_finished(project: &Project, source: &str) {
-    let fleet = Fleet::start(1);
-    let work = format!(r#"{GATE} println!("written");"#);
-    let source = replaced(
-        source,
-        "// Decrement the stock, and write the order.",
-        &work,
-    );
-    let announced = r#"println!("drained"); locks.shutdown("#;
-    let source = replaced(&source, "locks.shutdown(", announced);
-    let (mut service, address) = handler(project, &source, &fleet).await;
-    let client = send(&address, "POST /buy/7", "").await;
-    service.expect("started").await;
-    drop(client);
-    service.terminate();
-    service.expect("drained").await;
-    stays(Duration::from_millis(500), "the order has its lock", || {
-        fleet.nodes_with("product:7") == 1
-    })
-    .await;
-    service.write_line("");
-    let (status, lines) = service.finish().await;
-    assert!(status.success() && lines == ["written"], "{lines:?}");
-    assert_eq!(fleet.nodes_with("product:7"), 0);
+/// The job and the further routes that `stops` expects.
+const WORK: &str = r#"
+    static SHUTDOWN_HAS_BEGUN: tokio::sync::Notify = tokio::sync::Notify::const_new();
+
+    async fn write_order() {
+        println!("order begins");
+        SHUTDOWN_HAS_BEGUN.notified().await;
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        println!("order ends");
+    }
+
+    #[distributed_lock(key = "job:bill", every = "1h", max_hold = "10m", lease = lease)]
+    async fn bill() -> Result<(), lock_runtime::LockError> {
+        println!("run begins");
+        lease.shutting_down().await;
+        SHUTDOWN_HAS_BEGUN.notify_one();
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        println!("run ends");
+        Ok(())
+    }
+
+    fn more_routes() -> Router {
+        let job = async || drop(tokio::spawn(lock_runtime::installed().unwrap().repeat(bill)));
+        let wait = async |id| tokio::join!(biased; buy(id), async { println!("waiting") }).0;
+        let events = async || {
+            println!("streaming");
+            std::future::pending::<()>().await
+        };
+        Router::new().route("/job", post(job)).route("/wait/{id}", post(wait)).route("/events", post(events))
+    }"#;
+
+async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
+    let comment = "// Decrement the stock, and write the order.";
+    let source = replaced(source, comment, "write_order().await;");
+    let source = replaced(&source, "Router::new()", "more_routes()");
+    // The waiting caller then outlasts the web server's time.
+    let source = replaced(&source, r#"wait = "2s""#, r#"wait = "1m""#);
+    project.build(&(on_a_free_port(&source) + WORK));
+    stops::assert_no_work_is_cut_off(|| project.command(None)).await;
 }
 
 /// A service that uses rustls itself, before or after the library has connected to a Redis behind TLS.
@@ -204,12 +217,7 @@ async fn tls_works_in_a_host_with_ring() {
 async fn the_job_and_the_periodic_example_run() {
     let (project, source) = readme("job", "A job");
     assert_job_prints_errors(&project, &source).await;
-    assert_eq!(
-        block("examples/README.md", "A periodic job", "sh"),
-        readme_lines("A job")
-    );
-    project.build(&read(&repository().join("examples/periodic.rs")));
-    assert_periodic_job_repeats(&project).await;
+    assert_periodic_job_repeats(&example("periodic", "A periodic job")).await;
 }
 
 async fn assert_job_prints_errors(project: &Project, source: &str) {
@@ -324,6 +332,11 @@ async fn assert_periodic_job_repeats(project: &Project) {
         for _period in 0..2 {
             line_with(&mut job, "sends the report").await;
         }
+        match nodes {
+            None => job.interrupt(),
+            Some(_) => job.terminate(),
+        }
+        assert!(job.finish().await.0.success());
     }
     let locks = fleet.patient_manager().await;
     assert!(
@@ -368,6 +381,7 @@ async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
 
     let fleet = Fleet::start(1);
     let (mut old, address) = flash_sale(&project, Some(&fleet.lock_nodes())).await;
+    let _stalled = send_half_a_request(&address).await;
     let client = send(&address, "POST /buy/0", "").await;
     eventually_async(DEADLINE, "the order has begun", || async {
         let page = ask(&address, "GET /metrics", "").await.body;
@@ -375,8 +389,8 @@ async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
     })
     .await;
     drop(client);
-    old.terminate();
-    assert!(old.finish().await.0.success());
+    old.interrupt();
+    assert!(old.finish_within(2 * DEADLINE).await.0.success());
     assert_eq!(fleet.nodes_with("product:0"), 0);
 
     let (_service, address) = flash_sale(&project, Some(&fleet.lock_nodes())).await;

@@ -1,0 +1,115 @@
+//! The actix-web code of `docs/handlers.md`, with the work that `lock_tests::processes::stops` expects.
+//!
+//! `examples/services` builds this program, because that package compiles actix-web.
+
+use std::io;
+use std::net::TcpListener;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use actix_web::error::InternalError;
+use actix_web::http::StatusCode;
+use actix_web::web::{Path, ServiceConfig, post};
+use actix_web::{App, HttpServer};
+use lock_runtime::{LockError, LockManager, distributed_lock, install};
+use sqlx::PgPool;
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+#[distributed_lock(key = "product:{id}", ttl = "8s", wait = "2s", on_cancel = finish)]
+async fn buy(id: u64) -> Result<String, LockError> {
+    Ok(write_order(id).await)
+}
+
+async fn handle_buy(id: Path<u64>) -> actix_web::Result<String> {
+    buy(id.into_inner()).await.map_err(|error| {
+        let status = StatusCode::from_u16(error.http_status());
+        let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        InternalError::new("the order failed", status).into()
+    })
+}
+
+async fn serve(listener: TcpListener, locks: LockManager) -> io::Result<()> {
+    let server = HttpServer::new(|| App::new().configure(routes)).listen(listener)?;
+    let server = server.disable_signals().shutdown_timeout(5).run();
+    let (handle, stop) = (server.handle(), stop_signal()?);
+    tokio::spawn(async move {
+        stop.await;
+        handle.pause().await;
+        locks.shutdown(Duration::from_secs(20)).await;
+        handle.stop(true).await;
+    });
+    server.await
+}
+
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut sigterm = signal(SignalKind::terminate())?;
+    let mut sigint = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! { _ = sigterm.recv() => {}, _ = sigint.recv() => {} }
+    })
+}
+
+static SHARED: OnceLock<(PgPool, LockManager, Handle)> = OnceLock::new();
+static SHUTDOWN_HAS_BEGUN: Notify = Notify::const_new();
+
+async fn write_order(id: u64) -> String {
+    println!("order begins");
+    SHUTDOWN_HAS_BEGUN.notified().await;
+    sleep(Duration::from_millis(500)).await;
+    println!("order ends");
+    format!("product {id} is ordered")
+}
+
+#[distributed_lock(key = "job:bill", every = "1h", max_hold = "10m", lease = lease)]
+async fn bill(db: PgPool) -> anyhow::Result<()> {
+    let mut tx = db.begin().await?;
+    println!("run begins");
+    lease.shutting_down().await;
+    SHUTDOWN_HAS_BEGUN.notify_one();
+    let work = sqlx::query("SELECT pg_sleep(0.2)");
+    work.execute(&mut *tx).await?;
+    tx.commit().await?;
+    println!("run ends");
+    Ok(())
+}
+
+/// The job runs on the main runtime, with the pool's only connection, which this worker opens.
+async fn start_job() -> &'static str {
+    let (db, locks, main_runtime) = SHARED.get().unwrap();
+    sqlx::query("SELECT 1").execute(db).await.unwrap();
+    main_runtime.spawn(locks.repeat(|| bill(db.clone())));
+    "started"
+}
+
+async fn wait(id: Path<u64>) -> actix_web::Result<String> {
+    tokio::join!(biased; handle_buy(id), async { println!("waiting") }).0
+}
+
+async fn events() -> String {
+    println!("streaming");
+    std::future::pending().await
+}
+
+fn routes(config: &mut ServiceConfig) {
+    config.route("/job", post().to(start_job));
+    config.route("/buy/{id}", post().to(handle_buy));
+    config.route("/wait/{id}", post().to(wait));
+    config.route("/events", post().to(events));
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let log = tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR);
+    log.init();
+    let locks = LockManager::from_env()?;
+    install(locks.clone())?;
+    let pool = sqlx::postgres::PgPoolOptions::new().max_connections(1);
+    let db = pool.connect_lazy(&std::env::var("DATABASE_URL")?)?;
+    SHARED.get_or_init(|| (db, locks.clone(), Handle::current()));
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    println!("{}", listener.local_addr()?);
+    Ok(serve(listener, locks).await?)
+}
