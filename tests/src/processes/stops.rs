@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | `/job` | starts a job that runs until the manager shuts down | `run begins`, `run ends` |
 //! | `/buy/{id}` | an order that also runs until then | `order begins`, `order ends` |
-//! | `/wait/{id}` | the same, for a caller that has to wait | `waiting` |
+//! | `/wait/{id}` | the same, for a caller that waits until then | `waiting` |
 //! | `/events` | a response that never ends | `streaming` |
 
 use super::Peer;
@@ -64,8 +64,7 @@ async fn check(mut command: Command, stop: Stop) {
     lines.sort();
     assert_eq!(lines, ["order ends", "run ends"], "{stop:?}");
     assert!(status.success(), "{stop:?}: {status}");
-    let rejected = answer(waiter).await.status;
-    assert!([429, 503].contains(&rejected), "{stop:?}: {rejected}");
+    assert_eq!(answer(waiter).await.status, 503, "{stop:?}");
     if let Some(buyer) = buyer {
         assert_eq!(answer(buyer).await.status, 200, "{stop:?}");
     }

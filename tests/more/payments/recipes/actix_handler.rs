@@ -84,8 +84,17 @@ async fn start_job() -> &'static str {
     "started"
 }
 
+/// Waits again after a 429, because a busy machine can delay the signal beyond `wait`.
 async fn wait(id: Path<u64>) -> actix_web::Result<String> {
-    tokio::join!(biased; handle_buy(id), async { println!("waiting") }).0
+    let call = async {
+        loop {
+            match handle_buy(Path::from(*id)).await {
+                Err(error) if error.error_response().status() == 429 => {}
+                outcome => return outcome,
+            }
+        }
+    };
+    tokio::join!(biased; call, async { println!("waiting") }).0
 }
 
 async fn events() -> String {
