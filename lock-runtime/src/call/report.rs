@@ -6,7 +6,6 @@ use super::Guard;
 use super::outcome::{NotRun, Success};
 use crate::error::{LockError, Redacted, without_keys};
 use crate::jobs;
-use crate::lease::inner_jobs::InnerJobs;
 use crate::lease::job_run::BodyEnd;
 use crate::lease::{Lease, LeaseInner};
 use crate::options::Storage;
@@ -59,9 +58,9 @@ impl Guard {
         match not_run {
             _ if !self.request.options.is_job() => {}
             None => jobs::call::started(self.lease().inner()),
-            Some(NotRun::Error(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
-                InnerJobs::count(false);
-            }
+            Some(NotRun::Error(
+                error @ (LockError::AlreadyDone { .. } | LockError::NotDue { .. }),
+            )) => jobs::call::skipped(&self.request.options, error),
             Some(_) => {}
         }
     }

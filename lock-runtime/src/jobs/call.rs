@@ -124,7 +124,7 @@ fn report_to_outer_jobs(
     match acquired {
         Ok(lease) => call.run_under(lease.inner()),
         Err(NotAcquired::Refused(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
-            call.settle();
+            call.finish();
         }
         Err(NotAcquired::Refused(LockError::Busy { .. })) => {
             if let Some(left_out) = CALL_LINES.may_log(name, "busy inside") {
@@ -274,6 +274,14 @@ pub(crate) fn note_success(manager: &ManagerInner, options: &LockOptions, last: 
 pub(crate) fn started(lease: &LeaseInner) {
     InnerJobs::count(true);
     log::started(lease);
+}
+
+/// Records a call that does not run, because the job is already done or not due.
+pub(crate) fn skipped(options: &LockOptions, error: &LockError) {
+    InnerJobs::count(false);
+    if matches!(error, LockError::AlreadyDone { .. }) {
+        mistakes::check_repeated_inner_job(options);
+    }
 }
 
 /// Reports a job's outcome to the enclosing jobs, the log and the metrics, before its lock is released. Also called for

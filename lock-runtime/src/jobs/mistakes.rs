@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::{LastRun, LockError};
+use crate::lease::inner_jobs::InnerJobs;
 use crate::manager::ManagerInner;
 use crate::node::KeptRecord;
 use crate::options::{LockOptions, check_unit};
@@ -81,6 +82,21 @@ pub(super) fn check_record(
         );
     }
     Ok(())
+}
+
+/// Warns if a run skips an inner job that it has just completed, as it does for all but the first item if the key lacks
+/// the item's id.
+pub(super) fn check_repeated_inner_job(options: &LockOptions) {
+    let name = options.name;
+    if let Some(outer) = InnerJobs::completed_by(options)
+        && SETTING_LINES.may_log(name, "repeated inside").is_some()
+    {
+        tracing::warn!(
+            name,
+            outer,
+            "inner job skipped, because this run has just completed the same key and tick; put the item's id into the key, or call a shared step only once"
+        );
+    }
 }
 
 /// Records that the job has run with this process's schedule, here or on another replica.

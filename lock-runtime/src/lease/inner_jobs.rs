@@ -19,6 +19,17 @@ static NEXT_CALL_NUMBER: AtomicU64 = AtomicU64::new(0);
 /// Identifies an inner job by the hash of its key and, where applicable, its tick or a unique call number.
 type Id = (u64, Option<u64>);
 
+fn id_of(options: &LockOptions) -> Id {
+    let tick = match options.schedule {
+        Some(Schedule::Tick(tick)) => tick.number,
+        // This lock comes from a second attribute around a job. Several jobs can share it, so a unique ID keeps a
+        // later call from settling this one.
+        _ if !options.is_job() => Some(NEXT_CALL_NUMBER.fetch_add(1, Ordering::Relaxed)),
+        _ => None,
+    };
+    (options.first_key().digest(), tick)
+}
+
 /// A lease's state for nested jobs. It is boxed and allocated on first use, because most leases do not need it.
 #[derive(Debug, Default)]
 pub(crate) struct InnerJobs(Mutex<Option<Box<State>>>);
@@ -31,6 +42,9 @@ struct State {
     unlisted: usize,
     ran: u64,
     skipped: u64,
+    /// The last completed call of each function, at any depth. Only the outermost job keeps this list. It is emptied
+    /// when an inner job fails, because a retry may then skip the steps before that job.
+    completed: BTreeMap<&'static str, Id>,
     /// This lease's own registration with the enclosing jobs, if there are any.
     call: Option<InnerCall>,
 }
@@ -46,20 +60,15 @@ pub(crate) struct InnerCall {
     parent: Arc<LeaseInner>,
     /// For each enclosing job, whether it tracks this call individually rather than only counting it.
     is_listed: Vec<bool>,
+    /// Whether the call is known not to have failed, because it succeeded or was skipped.
+    is_done: bool,
 }
 
 impl InnerCall {
     /// Registers the call as unfinished with every enclosing job. Returns `None` if there is no enclosing job.
     pub(crate) fn begin(options: &LockOptions) -> Option<Self> {
         let parent = current::innermost()?;
-        let tick = match options.schedule {
-            Some(Schedule::Tick(tick)) => tick.number,
-            // This lock comes from a second attribute around a job. Several jobs can share it, so a unique ID keeps a
-            // later call from settling this one.
-            _ if !options.is_job() => Some(NEXT_CALL_NUMBER.fetch_add(1, Ordering::Relaxed)),
-            _ => None,
-        };
-        let id = (options.first_key().digest(), tick);
+        let id = id_of(options);
         let outer = parent.jobs().next()?.options.name;
         let open = |job: &LeaseInner| job.inner_jobs.open(id, options.name);
         let is_listed = parent.jobs().map(open).collect();
@@ -68,6 +77,7 @@ impl InnerCall {
             id,
             parent,
             is_listed,
+            is_done: false,
         })
     }
 
@@ -76,9 +86,15 @@ impl InnerCall {
         self.parent.jobs().filter_map(|job| job.options.schedule)
     }
 
+    /// Ends a call that has succeeded or was skipped.
+    pub(crate) fn finish(mut self) {
+        self.is_done = true;
+        self.settle();
+    }
+
     /// Marks this call as finished, so that the enclosing jobs do not have to run again because of it.
-    pub(crate) fn settle(self) {
-        for (job, is_listed) in self.parent.jobs().zip(self.is_listed) {
+    fn settle(&self) {
+        for (job, &is_listed) in self.parent.jobs().zip(&self.is_listed) {
             job.inner_jobs.change(|state| {
                 state.unlisted -= usize::from(!is_listed);
                 is_listed.then(|| state.open.remove(&self.id))
@@ -92,7 +108,23 @@ impl InnerCall {
     }
 }
 
+impl Drop for InnerCall {
+    fn drop(&mut self) {
+        if !self.is_done {
+            self.parent.change_completed(BTreeMap::clear);
+        }
+    }
+}
+
 impl InnerJobs {
+    /// Returns the name of the outermost enclosing job, if its run has just completed this function's key and tick.
+    pub(crate) fn completed_by(options: &LockOptions) -> Option<&'static str> {
+        let parent = current::innermost()?;
+        let outermost = parent.jobs().last()?;
+        let last = |state: &mut State| state.completed.get(options.name).copied();
+        (outermost.inner_jobs.change(last)? == id_of(options)).then_some(outermost.options.name)
+    }
+
     /// Counts an inner job as run or skipped in the nearest enclosing job.
     pub(crate) fn count(runs: bool) {
         if let Some(outer) = current::innermost()
@@ -141,14 +173,37 @@ impl LeaseInner {
         self.chain().filter(|lease| lease.options.is_job())
     }
 
+    /// Applies `change` to the completed calls of the outermost job, if there is one.
+    fn change_completed(&self, change: impl FnOnce(&mut BTreeMap<&'static str, Id>)) {
+        if let Some(outermost) = self.jobs().last() {
+            outermost
+                .inner_jobs
+                .change(|state| change(&mut state.completed));
+        }
+    }
+
     /// Settles this lease's inner call after its body has ended, if the job succeeded or all locks are still held. In
     /// the second case, any failure is the body's own error, which its caller is responsible for handling.
     pub(crate) fn settle_inner_call(&self) {
         let state = &self.inner_jobs.0;
-        let call = state.locked().as_mut().and_then(|state| state.call.take());
-        let are_held = || self.chain().all(|lease| lease.left().is_ok());
-        if let Some(call) = call.filter(|_| self.job_has_succeeded() || are_held()) {
-            call.settle();
+        let Some(call) = state.locked().as_mut().and_then(|state| state.call.take()) else {
+            return;
+        };
+        if self.job_has_succeeded() {
+            // The body has not started if the database showed the job as done.
+            if self.run.started.get().is_some() {
+                call.parent.change_completed(|calls| {
+                    calls.insert(self.options.name, call.id);
+                });
+            }
+            call.finish();
+        } else if self.chain().all(|lease| lease.left().is_ok()) {
+            if self.options.is_job() {
+                call.settle();
+            } else {
+                // This is the lock of a second attribute. The job that it wraps reports its own failure.
+                call.finish();
+            }
         }
     }
 }

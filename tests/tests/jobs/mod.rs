@@ -13,6 +13,7 @@ mod pods;
 mod recipes;
 mod records;
 mod repeat;
+mod repeated_inner;
 mod rerun;
 mod restart;
 mod silent_database;
