@@ -43,7 +43,32 @@ groups:
           description: "Locks still work, but one more lock node failure will cause an outage. Restore a lock node today."
           runbook_url: https://example.com/deploy/runbook.md#locknodestoofew
 
-      # Majorities of different lists need not overlap: two of {a, b, c} can be disjoint from three of {a, b, c, d, e}.
+      # Majorities of different lists need not overlap: two of {a, b, c} can be disjoint from three of {a, b, c, d, e}. Adding or
+      # removing one store is safe, so it takes two that only some processes use. A store is a server process with a database
+      # and a prefix. A process is skipped while one of its nodes does not vote. `for` covers a restart or a failover, which the
+      # processes report up to one scrape interval apart.
+      - alert: LockStoresDiffer
+        expr: |
+          count by (namespace, job) (
+            count by (namespace, job, id) (
+              count_values by (namespace, job, instance) ("id", lock_node_id > 0)
+              unless on (namespace, job, instance) lock_node_id == 0
+            )
+            < on (namespace, job) group_left ()
+            count by (namespace, job) (
+              group by (namespace, job, instance) (lock_node_id > 0)
+              unless on (namespace, job, instance) lock_node_id == 0
+            )
+          ) > 1
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.job }}: processes keep their locks in different places"
+          description: "Their servers, database numbers or prefixes differ, so they can hold the same lock, and repeat jobs and payments. Compare lock_node_id across the processes, following the runbook."
+          runbook_url: https://example.com/deploy/runbook.md#lockstoresdiffer
+
+      # Compares the names while a node has no id, because it does not vote or its process runs version 0.1.10 or earlier.
       - alert: LockNodesDiffer
         expr: |
           count by (namespace, job) (
@@ -51,6 +76,7 @@ groups:
             != on (namespace, job) group_left ()
             count by (namespace, job) (instance:lock_node_votes:count)
           )
+          and on (namespace, job) (lock_node_votes unless on (namespace, job, instance, lock_node) lock_node_id > 0)
         for: 2m
         labels:
           severity: page

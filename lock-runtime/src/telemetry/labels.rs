@@ -162,6 +162,12 @@ impl TransactionOutcome {
 pub(crate) struct NodeState {
     /// Whether the node is connected and responding.
     pub(crate) up: bool,
-    /// Whether the node's vote counts.
-    pub(crate) votes: bool,
+    /// Identifies where the node keeps its locks. It is only set while the node's vote counts.
+    pub(crate) id: Option<u32>,
+}
+
+impl NodeState {
+    pub(crate) fn votes(self) -> bool {
+        self.id.is_some()
+    }
 }

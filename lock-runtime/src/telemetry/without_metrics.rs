@@ -85,6 +85,11 @@ impl NodeMeter {
 pub(crate) fn count_attempt(_: QuorumOutcome) {}
 pub(crate) fn count_refused(_: &'static str) {}
 
-pub(crate) fn watch(_: &Arc<str>, _: impl Fn() -> Option<NodeState>) -> Option<Ready<()>> {
+pub(crate) fn watch(
+    _: &Arc<str>,
+    _: &str,
+    _: i64,
+    _: impl Fn() -> Option<NodeState>,
+) -> Option<Ready<()>> {
     None
 }

@@ -40,6 +40,26 @@ spec:
             summary: "{{ $labels.job }}: only {{ $value }} lock nodes are voting, the minimum for a quorum"
             description: "Locks still work, but one more lock node failure will cause an outage. Restore a lock node today."
             runbook_url: https://example.com/deploy/runbook.md#locknodestoofew
+        - alert: LockStoresDiffer
+          expr: |
+            count by (namespace, job) (
+              count by (namespace, job, id) (
+                count_values by (namespace, job, instance) ("id", lock_node_id > 0)
+                unless on (namespace, job, instance) lock_node_id == 0
+              )
+              < on (namespace, job) group_left ()
+              count by (namespace, job) (
+                group by (namespace, job, instance) (lock_node_id > 0)
+                unless on (namespace, job, instance) lock_node_id == 0
+              )
+            ) > 1
+          for: 15s
+          labels:
+            severity: page
+          annotations:
+            summary: "{{ $labels.job }}: processes keep their locks in different places"
+            description: "Their servers, database numbers or prefixes differ, so they can hold the same lock, and repeat jobs and payments. Compare lock_node_id across the processes, following the runbook."
+            runbook_url: https://example.com/deploy/runbook.md#lockstoresdiffer
         - alert: LockNodesDiffer
           expr: |
             count by (namespace, job) (
@@ -47,6 +67,7 @@ spec:
               != on (namespace, job) group_left ()
               count by (namespace, job) (instance:lock_node_votes:count)
             )
+            and on (namespace, job) (lock_node_votes unless on (namespace, job, instance, lock_node) lock_node_id > 0)
           for: 2m
           labels:
             severity: page

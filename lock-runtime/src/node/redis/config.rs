@@ -13,6 +13,7 @@ use super::keys;
 use super::server_ids::NodeServers;
 use super::tls::Connector;
 use crate::telemetry::NodeMeter;
+use crate::util::hash::stable_hash;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ServerConfig {
@@ -71,6 +72,15 @@ impl ServerConfig {
     /// fencing token's key, so no lock can collide with it and the usual ACL rules cover it.
     pub(super) fn first_seen_key(&self) -> Arc<str> {
         keys::fence(&self.votes_key())
+    }
+
+    /// Returns the value of `lock_node_id`, which identifies a server process together with the database and the
+    /// prefix. Without a `run_id`, the node's name stands in for the process. The value is never 0, and must be the same
+    /// in all versions.
+    pub(super) fn store_id(&self, run_id: Option<&str>) -> u32 {
+        let keyspace = format!("{} {}", self.login.db(), self.prefix);
+        let hash = stable_hash(run_id.unwrap_or(&self.name), &keyspace);
+        ((hash >> 32) as u32).max(1)
     }
 
     /// Returns advice for a port that accepts a connection and then stays silent, as some TLS ports do if they receive

@@ -16,7 +16,7 @@ pub(super) fn info_field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
 /// The `INFO` fields that reveal a restart.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
-    run_id: Option<String>,
+    pub(super) run_id: Option<String>,
     uptime: Option<u64>,
 }
 

@@ -90,10 +90,10 @@ impl ManagedConnection {
             .try_server()
             .ok()
             .filter(|server| server.check_responsive().is_ok());
-        NodeState {
-            up: server.is_some(),
-            votes: server.is_some_and(|server| server.guard.votes().is_ok()),
-        }
+        let up = server.is_some();
+        let voting = server.filter(|server| server.guard.votes().is_ok());
+        let id = voting.map(|server| self.config.store_id(server.identity.run_id.as_deref()));
+        NodeState { up, id }
     }
 
     pub(super) fn health(&self) -> Health {

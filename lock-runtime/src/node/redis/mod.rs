@@ -101,10 +101,10 @@ impl RedisNode {
         };
         let node = Arc::new(Self { config, servers });
         let watched = Arc::downgrade(&node);
-        if let Some(watch) = watch(&node.config.name, move || {
-            watched.upgrade().map(|node| node.state())
-        }) {
-            node.config.drivers.spawn(watch);
+        let read_state = move || watched.upgrade().map(|node| node.state());
+        let config = &node.config;
+        if let Some(watch) = watch(&config.name, &config.prefix, config.login.db(), read_state) {
+            config.drivers.spawn(watch);
         }
         node
     }
@@ -121,19 +121,22 @@ impl RedisNode {
             .try_for_each(|server| server?.guard.votes())
     }
 
-    /// Returns whether the node is up and whether it votes. A Cluster is up if its responsive servers own a majority of
-    /// the slots, and the same rule applies to voting.
+    /// Returns the state that the node's gauges show. A Cluster is up if its responsive servers own a majority of the
+    /// slots, and the same rule applies to voting.
     fn state(&self) -> NodeState {
+        if let Servers::One(server) = &self.servers {
+            return server.node_state();
+        }
         let mut up = 0;
         let mut votes = 0;
         for shard in self.servers.shards(&self.config.prefix) {
             let state = shard.server.node_state();
             up += if state.up { shard.slots } else { 0 };
-            votes += if state.votes { shard.slots } else { 0 };
+            votes += if state.votes() { shard.slots } else { 0 };
         }
         NodeState {
             up: is_majority(up),
-            votes: is_majority(votes),
+            id: is_majority(votes).then(|| self.config.store_id(None)),
         }
     }
 

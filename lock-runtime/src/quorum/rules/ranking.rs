@@ -6,26 +6,16 @@
 
 use std::cmp::Reverse;
 
+use crate::util::hash::stable_hash;
+
 /// Returns the node indices, highest rank first.
 pub(crate) fn ranks<'a>(key: &str, nodes: impl Iterator<Item = &'a str>) -> Vec<usize> {
     let mut scored: Vec<_> = nodes
         .enumerate()
-        .map(|(index, name)| (Reverse(score(key, name)), index))
+        .map(|(index, name)| (Reverse(stable_hash(key, name)), index))
         .collect();
     scored.sort_unstable();
     scored.into_iter().map(|(_, index)| index).collect()
-}
-
-/// FNV-1a over key and node, then the finaliser of `SplitMix64`. It must never change, because services of different
-/// versions must agree.
-fn score(key: &str, node: &str) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in key.bytes().chain([0]).chain(node.bytes()) {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    }
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ pub(super) const ROUND_TRIP: &str = "lock_node_round_trip_seconds";
 pub(super) const FAILURES: &str = "lock_node_failures_total";
 pub(super) const UP: &str = "lock_node_up";
 pub(super) const VOTES: &str = "lock_node_votes";
+pub(super) const ID: &str = "lock_node_id";
 
 pub(super) fn describe() {
     let counters = [
@@ -65,6 +66,11 @@ pub(super) fn describe() {
             "Whether the node is connected and responding",
         ),
         (VOTES, Unit::Count, "Whether the vote of the node counts"),
+        (
+            ID,
+            Unit::Count,
+            "A hash of the node's server process, database and prefix",
+        ),
         (
             LAST_SUCCESS,
             Unit::Seconds,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::catalogue::{FAILURES, ROUND_TRIP, UP, VOTES};
+use super::catalogue::{FAILURES, ID, ROUND_TRIP, UP, VOTES};
 use super::recorders::{Key, Label};
 use super::samples::Samples;
 use super::{ByLabel, set};
@@ -21,6 +21,10 @@ const STARTUP_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The maximum number of polls at the shorter interval, which amounts to five seconds.
 const MAX_STARTUP_POLLS: u32 = 100;
+
+/// The `lock_node_id` of a node whose manager was dropped. Its series remains, and 0 would make the alert skip this
+/// process as one with a node that is down.
+const DROPPED_ID: f64 = -1.0;
 
 /// Builds the label that identifies a node. It is not called `node`, because many Kubernetes scrape configurations use
 /// that label for the machine's name.
@@ -72,9 +76,14 @@ impl NodeMeter {
 )]
 pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
     node: &Arc<str>,
+    prefix: &str,
+    database: i64,
     read_state: L,
 ) -> Option<impl Future<Output = ()> + use<L>> {
+    let prefix = Label::new("prefix", prefix);
+    let database = Label::new("db", database.to_string());
     let watched = WatchedNode {
+        id: Arc::new(Key::new(ID, &[label(node), prefix, database])),
         up: Arc::new(Key::new(UP, &[label(node)])),
         votes: Arc::new(Key::new(VOTES, &[label(node)])),
         failures: failures(node),
@@ -84,7 +93,7 @@ pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
         let mut startup_polls = MAX_STARTUP_POLLS;
         while let Some(state) = read_state() {
             watched.record(state);
-            startup_polls = if state.votes {
+            startup_polls = if state.votes() {
                 0
             } else {
                 startup_polls.saturating_sub(1)
@@ -100,6 +109,7 @@ pub(crate) fn watch<L: Fn() -> Option<NodeState>>(
 }
 
 struct WatchedNode {
+    id: Arc<Key>,
     up: Arc<Key>,
     votes: Arc<Key>,
     failures: ByLabel,
@@ -107,9 +117,10 @@ struct WatchedNode {
 
 impl WatchedNode {
     fn record(&self, state: NodeState) {
-        for (key, is_set) in [(&self.up, state.up), (&self.votes, state.votes)] {
+        for (key, is_set) in [(&self.up, state.up), (&self.votes, state.votes())] {
             set(key, if is_set { 1.0 } else { 0.0 });
         }
+        set(&self.id, state.id.unwrap_or(0).into());
         self.failures.initialize_to_zero();
     }
 }
@@ -117,6 +128,7 @@ impl WatchedNode {
 impl Drop for WatchedNode {
     fn drop(&mut self) {
         self.record(NodeState::default());
+        set(&self.id, DROPPED_ID);
     }
 }
 
@@ -135,9 +147,10 @@ mod tests {
             let passed = began.elapsed();
             poll_times.borrow_mut().push(passed);
             let votes = (from..until).contains(&passed);
-            (passed < 10 * POLL_INTERVAL).then_some(NodeState { up: votes, votes })
+            let id = votes.then_some(1);
+            (passed < 10 * POLL_INTERVAL).then_some(NodeState { up: votes, id })
         };
-        let watch = watch(&"node".into(), read_state);
+        let watch = watch(&"node".into(), "", 0, read_state);
         watch.expect("the feature is on").await;
         poll_times.into_inner()
     }

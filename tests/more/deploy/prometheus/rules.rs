@@ -61,24 +61,26 @@ fn the_tests_of_the_rules_notice_a_changed_duration() {
     assert!(delayed.len() > 10, "{delayed:?}");
     for alert in delayed {
         let name = text(&alert["alert"]);
-        let minutes = text(&alert["for"])
-            .strip_suffix('m')
-            .and_then(|it| it.parse().ok());
-        let minutes: u32 = minutes.expect("the duration is in whole minutes");
-        let passes = |test: &Value, seconds_per_minute: u32| {
+        let duration = humantime::parse_duration(text(&alert["for"]));
+        let seconds = duration.expect("the duration is valid").as_secs();
+        let passes = |test: &Value, seconds: u64| {
             let mut changed = alert.clone();
-            changed["for"] = json!(format!("{}s", minutes * seconds_per_minute));
+            changed["for"] = json!(format!("{seconds}s"));
             test_passes(test, &with_recordings(changed, &rules))
         };
-        let mut unnoticed = vec![30, 120];
+        // The rules are evaluated every 15 seconds, so the half is rounded down to that.
+        let mut unnoticed = vec![seconds / 30 * 15, seconds * 2];
         for test in tests_that_fire(name, &test_files) {
-            assert!(passes(&test, 60), "{name} fails without a change: {test}");
+            assert!(
+                passes(&test, seconds),
+                "{name} fails without a change: {test}"
+            );
             unnoticed.retain(|seconds| passes(&test, *seconds));
             if unnoticed.is_empty() {
                 break;
             }
         }
-        assert!(unnoticed.is_empty(), "{name}: minutes of {unnoticed:?} s");
+        assert!(unnoticed.is_empty(), "{name}: {unnoticed:?} s");
     }
 }
 

@@ -9,6 +9,7 @@ use lock_tests::processes::{Peer, example, python};
 use lock_tests::prometheus::{Prometheus, RedisExporter, Series, promtool};
 use lock_tests::{DEADLINE, Disk, Fleet, RedisServer, eventually, eventually_async};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -37,8 +38,12 @@ struct Service {
 impl Service {
     async fn start(folder: &Path, nodes: &str, flags: &[&str]) -> Self {
         let mut command = example("payments");
+        command.env("LOCK_NODES", nodes);
+        Self::from_command(command, folder, flags).await
+    }
+
+    async fn from_command(mut command: Command, folder: &Path, flags: &[&str]) -> Self {
         command
-            .env("LOCK_NODES", nodes)
             .args(["--listen", "127.0.0.1:0", "--stock", "1000"])
             .args(flags)
             .arg("--database")
@@ -348,6 +353,12 @@ impl Deployment {
         assert_eq!(list(&values).is_empty(), label == "namespace", "{query}");
     }
 
+    async fn check_stores_never_differed(&self) {
+        let alert = r#"ALERTS{alertname="LockStoresDiffer", alertstate="firing"}"#;
+        let series = self.prometheus.query_range(alert, WHOLE_TEST).await;
+        assert_eq!(series, Ok(Vec::new()));
+    }
+
     /// Prometheus evaluates every rule without an error, and every recording rule has data.
     async fn check_rules(&self) {
         let groups = self.prometheus.api("rules", &[]).await;
@@ -407,6 +418,27 @@ async fn start_prometheus(
     Prometheus::start(directory, &configuration).await
 }
 
+#[tokio::test]
+async fn a_process_with_another_prefix_pages() {
+    let fleet = Fleet::start(1);
+    let folder = TempDir::with_prefix("lock-tests-").expect("a temporary directory");
+    let start = |prefix| {
+        let mut command = example("payments");
+        command.env("LOCK_NODES", fleet.lock_nodes());
+        command.env("LOCK_PREFIX", prefix);
+        Service::from_command(command, folder.path(), &[])
+    };
+    let services = [start("shop:").await, start("store:").await];
+    let exporter = RedisExporter::start().await;
+    let prometheus = start_prometheus(&services, &fleet, &exporter).await;
+    let firing = r#"ALERTS{alertname="LockStoresDiffer", alertstate="firing"}"#;
+    eventually_async(3 * SCRAPE_DEADLINE, firing, || async {
+        let series = prometheus.query(firing).await;
+        series.is_ok_and(|series| !series.is_empty())
+    })
+    .await;
+}
+
 /// This test keeps the machine busy with nine processes.
 mod heavy {
     use super::*;
@@ -423,5 +455,6 @@ mod heavy {
         deployment.restart_a_node().await;
         deployment.check_dashboard().await;
         deployment.check_rules().await;
+        deployment.check_stores_never_differed().await;
     }
 }

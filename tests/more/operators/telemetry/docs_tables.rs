@@ -117,7 +117,7 @@ fn check_metrics(nodes: &[String]) {
         assert!(labels.keys().eq(emitted.keys()), "{metric}: {emitted:?}");
         for (label, values) in labels {
             match &**label {
-                "name" => assert!(values.is_empty()),
+                "name" | "prefix" | "db" => assert!(values.is_empty()),
                 "lock_node" => {
                     let found = &emitted[label];
                     assert!(nodes.iter().any(|node| found.contains(node)), "{found:?}");

@@ -186,3 +186,40 @@ async fn a_sentinel_group_has_the_metrics_of_one_node() {
     let group = watched.group();
     assert_one_series(watched.url(group), group.servers().iter()).await;
 }
+
+/// Waits until `lock_node_id` has a value that `is_expected` accepts, and returns it.
+async fn wait_for_id(node: &str, prefix: &str, db: &str, is_expected: impl Fn(i64) -> bool) -> i64 {
+    let labels = [("lock_node", node), ("prefix", prefix), ("db", db)];
+    eventually(DEADLINE, "the node has the expected id", || {
+        let id = gauge("lock_node_id", &labels)?.to_string().parse().ok();
+        id.filter(|id| is_expected(*id))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_id_depends_on_the_server_process_the_database_and_the_prefix_but_not_on_the_name() {
+    metrics_recorder::install();
+    let fleet = Fleet::of([RedisServer::options()]).behind_proxies();
+    let (server, alias) = (fleet.servers()[0].name(), fleet.proxies()[0].name());
+    let (mut managers, mut ids) = (Vec::new(), Vec::new());
+    for (node, prefix, db) in [
+        (&server, "", "0"),
+        (&alias, "", "0"),
+        (&server, "shop:", "0"),
+        (&server, "", "1"),
+    ] {
+        let builder = lock_tests::patient_builder().node(format!("redis://{node}/{db}"));
+        managers.push(builder.prefix(prefix).build().unwrap());
+        ids.push(wait_for_id(node, prefix, db, |id| id > 0).await);
+    }
+    assert_eq!(ids[0], ids[1]);
+    assert!(ids[0] != ids[2] && ids[0] != ids[3], "{ids:?}");
+
+    fleet.servers()[0].kill();
+    wait_for_id(&server, "", "0", |id| id == 0).await;
+    fleet.servers()[0].restart(Disk::Lose).await;
+    wait_for_id(&server, "", "0", |id| id > 0 && id != ids[0]).await;
+    drop(managers);
+    wait_for_id(&server, "", "0", |id| id == -1).await;
+}

@@ -434,3 +434,32 @@ async fn a_request_that_waits_for_the_connection_is_not_sent_after_its_release()
     assert_eq!(taking.await, refused);
     assert!(!server.has_received("SET"));
 }
+
+/// Some servers run scripts with gopher-lua, which lacks what the Lua 5.1 manual leaves out, such as `%f`.
+#[test]
+fn the_scripts_use_only_the_patterns_of_the_lua_manual() {
+    let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/src/node/redis/scripts");
+    let folders = [scripts.to_owned(), format!("{scripts}/shared")];
+    let files = folders
+        .iter()
+        .flat_map(|folder| std::fs::read_dir(folder).expect("the folder exists"));
+    let mut patterns = 0;
+    for file in files.flatten().filter(|file| file.path().is_file()) {
+        let source = std::fs::read_to_string(file.path()).expect("the script is readable");
+        let classes = source.split('%').skip(1);
+        let classes = classes.filter_map(|rest| rest.chars().next());
+        for class in classes.filter(char::is_ascii_alphabetic) {
+            patterns += 1;
+            let is_documented = "abcdlpsuwxz".contains(class.to_ascii_lowercase());
+            assert!(is_documented, "{}: %{class}", file.path().display());
+        }
+    }
+    assert!(patterns > 0);
+}
+
+#[tokio::test]
+async fn the_id_of_a_store_is_the_same_in_all_versions() {
+    let endpoint = Endpoint::Cluster(Vec::new());
+    let config = config(0, endpoint, RedisConnectionInfo::default());
+    assert_eq!(config.store_id(Some("0123abcd")), 3_063_178_766);
+}

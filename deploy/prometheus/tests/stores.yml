@@ -1,0 +1,244 @@
+# Each value of lock_node_id stands for one combination of a server process, a database and a prefix. The cases list
+# lock_node_votes only if they check LockNodesDiffer too.
+rule_files: [../rules/recording.yml, ../rules/alerts.yml]
+evaluation_interval: 15s
+
+tests:
+  - name: another server, permanently
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 0s, exp_alerts: []}
+      - alertname: LockStoresDiffer
+        eval_time: 15s
+        exp_alerts: &stores_differ
+          - exp_labels: {severity: page, job: payments}
+            exp_annotations:
+              summary: "payments: processes keep their locks in different places"
+              description: "Their servers, database numbers or prefixes differ, so they can hold the same lock, and repeat jobs and payments. Compare lock_node_id across the processes, following the runbook."
+              runbook_url: https://example.com/deploy/runbook.md#lockstoresdiffer
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: another server, in a rollout of 60 seconds
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x8 stale"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "_x4 12x8"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 1m15s, exp_alerts: *stores_differ}
+      - {alertname: LockStoresDiffer, eval_time: 2m15s, exp_alerts: []}
+
+  - name: from one server to three in one rollout
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n3"}', values: "13x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: from three servers to five in one rollout
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n3"}', values: "13x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n3"}', values: "13x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n4"}', values: "14x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n5"}', values: "15x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: a server is replaced while it runs
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n3"}', values: "13x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n4"}', values: "14x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: another database number
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", db="0"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", db="1"}', values: "21x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: another prefix
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="shop:"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "21x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: one address leads to two servers
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "12x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: two environments share the labels job and namespace, which is a false alarm
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="shop:"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", prefix="staging:"}', values: "21x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: staging has its own namespace
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", namespace="shop"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", namespace="staging"}', values: "21x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: another prefix goes unnoticed while a node is down
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n3"}', values: "0x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "21x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "22x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n3"}', values: "0x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: one process cannot reach two of its nodes
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n3"}', values: "13x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "0x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n3"}', values: "0x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: one server is added
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: another name for the same server
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="alias"}', values: "11x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="alias"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: the processes report a restart or a failover one scrape apart
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 12x8"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x4 12x7"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 1m, exp_alerts: []}
+      - {alertname: LockStoresDiffer, eval_time: 1m15s, exp_alerts: []}
+
+  - name: each process has the same two managers
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="shop:"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="jobs:"}', values: "21x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2", prefix="jobs:"}', values: "22x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", prefix="shop:"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", prefix="jobs:"}', values: "21x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2", prefix="jobs:"}', values: "22x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: two managers in a process have different names for one server, and another process uses another server
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="alias"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: a dropped manager hides no difference
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="setup:"}', values: "-1x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1", prefix="shop:"}', values: "21x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+
+  - name: an older version has no ids, so the names are compared
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+      - alertname: LockNodesDiffer
+        eval_time: 2m30s
+        exp_alerts: &nodes_differ
+          - exp_labels: {severity: page, job: payments}
+            exp_annotations:
+              summary: "payments: 2 lock nodes are configured in only some processes"
+              description: "Processes with different node lists can hold the same lock at the same time. Give all of them the same LOCK_NODES, following the runbook."
+              runbook_url: https://example.com/deploy/runbook.md#locknodesdiffer
+
+  - name: an older version has the same names
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n1"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: []}
+
+  - name: a second manager does not make up for the missing id of an older version
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="jobs:"}', values: "21x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: *nodes_differ}
+
+  - name: a node is down, so the names are compared
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
+      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
+      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: *nodes_differ}
