@@ -64,6 +64,8 @@ spec:
                 - --cron=0 3 * * *
                 - --zone=UTC
                 - --catch-up=24h
+                # lockctl hides LOCK_NODES from the command, and any variable such as REDIS_PASSWORD that holds the same
+                # password. If the command logs in to the lock's Redis too, add --pass-nodes here.
                 - --
               resources:
                 requests: {cpu: 10m, memory: 32Mi}

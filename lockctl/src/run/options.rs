@@ -58,7 +58,7 @@ pub(crate) struct Options {
     /// The exit status if the lock is busy [default: 75, or 0 for a job]
     #[arg(long, value_name = "STATUS", conflicts_with = "repeat")]
     pub(super) busy_status: Option<u8>,
-    /// Pass `LOCK_NODES` and its passwords to the command
+    /// Pass `LOCK_NODES` and its passwords, also in variables such as `REDIS_PASSWORD`, to the command
     #[arg(long)]
     pub(super) pass_nodes: bool,
     /// Suppress messages about a busy lock or a skipped job, and most warnings

@@ -30,12 +30,13 @@ struct Ledger {
     /// What a charge gets in place of its answer.
     instead: Option<String>,
     hides_charges: bool,
+    declines_all: bool,
 }
 
 impl Ledger {
     fn answer(&mut self, action: &str, id: &str, cents: u32) -> String {
         let charges = self.charges.entry(id.to_owned()).or_default();
-        if cents > LIMIT {
+        if cents > LIMIT || self.declines_all {
             return r#""declined""#.to_owned();
         }
         self.cents.entry(id.to_owned()).or_insert(cents);
@@ -92,6 +93,11 @@ impl Provider {
     pub(super) fn hide_charges(&self, hides: bool) {
         self.ledger
             .send_modify(|ledger| ledger.hides_charges = hides);
+    }
+
+    pub(super) fn decline_all(&self, declines: bool) {
+        self.ledger
+            .send_modify(|ledger| ledger.declines_all = declines);
     }
 
     pub(super) fn expire_keys(&self) {

@@ -6,7 +6,7 @@ use super::render::{Rendered, documented_overlay};
 use super::rules::values::{list, number, text};
 use crate::operators::{parse_yaml, read, repository, run_with_input};
 use lock_runtime::{LockError, distributed_lock, install};
-use lock_tests::{DEADLINE, ready};
+use lock_tests::{DEADLINE, RedisServer, ready};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -121,6 +121,24 @@ fn only_list_needs_the_password_of_the_operator() {
         !list.status.success() && error.contains("operator-password"),
         "{list:?}"
     );
+}
+
+#[test]
+fn the_flag_that_the_cronjob_names_lets_its_command_log_in_to_the_same_redis() {
+    let manifest = read(&repository("deploy/kubernetes/cronjob/report.yaml"));
+    let (_, advice) = manifest.split_once("REDIS_PASSWORD").unwrap();
+    let mut words = advice.split_whitespace();
+    let flag = words.find(|word| word.starts_with("--")).unwrap();
+    let server = RedisServer::options().password("secret").start();
+    for (flags, password) in [(&[][..], "\n"), (&[flag], "secret\n")] {
+        let mut command = lock_tests::processes::lockctl::command();
+        command.args(["run", "--key=k", "--wait=60s"]).args(flags);
+        command.args(["--", "sh", "-c", "echo $REDIS_PASSWORD"]);
+        command.env("LOCK_NODES", format!("redis://:secret@{}", server.name()));
+        command.env("LOCK_NODE_TIMEOUT_MS", "4000");
+        command.env("REDIS_PASSWORD", "secret");
+        assert_eq!(run_with_input(&mut command, ""), password);
+    }
 }
 
 #[test]

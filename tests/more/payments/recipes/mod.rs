@@ -2,6 +2,7 @@
 
 mod each_framework;
 mod job;
+mod order_key;
 mod responses;
 mod tonic_client;
 mod upgrade;

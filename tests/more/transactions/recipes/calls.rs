@@ -12,7 +12,15 @@ pub(super) mod webhook {
     include!("webhook.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        on_invoice_paid(db, "a".to_owned(), 1, 5).await
+        deliver(db, "a", "payment").await
+    }
+
+    pub(crate) async fn deliver(
+        db: sqlx::PgPool,
+        event: &str,
+        payment: &str,
+    ) -> anyhow::Result<()> {
+        on_invoice_paid(db, event.to_owned(), payment.to_owned(), 1, 5).await
     }
 }
 

@@ -18,7 +18,7 @@ async fn shop() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
     for table in [
         // The printed unique constraints would hide a second commit.
-        "events (id text)",
+        "invoice_payments (payment text, invoice bigint)",
         "transfer_requests (sender bigint, id text)",
         "bookings (id bigserial, customer bigint, idempotency_key uuid, cents bigint)",
         "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",

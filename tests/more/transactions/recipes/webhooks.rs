@@ -1,20 +1,25 @@
-//! The printed webhooks survive a prefix change, and events that arrive concurrently or out of order.
+//! The printed webhooks survive a prefix change, and events that arrive twice, concurrently or out of order.
 
 use super::calls::webhook;
 use super::{block, with_prefix};
 use crate::transactions::*;
 use lock_tests::{DEADLINE, eventually_async};
+use std::sync::{Arc, Mutex};
+use tokio::sync::{Notify, watch};
 
 include!("subscription.rs");
 
-const STATE: &str = "SELECT state FROM subscriptions";
-
-#[tokio::test]
-async fn a_redelivery_with_another_prefix_succeeds_without_a_second_credit() {
+async fn with_invoice() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
     let page = include_str!("../../../../docs/recipes.md");
     postgres.query(block(page, "## Process a webhook", "sql"));
     postgres.query("CREATE TABLE invoices AS SELECT 1 AS id, 0 AS paid");
+    (postgres, db)
+}
+
+#[tokio::test]
+async fn a_redelivery_with_another_prefix_succeeds_without_a_second_credit() {
+    let (postgres, db) = with_invoice().await;
     for prefix in ["", "shop:"] {
         with_prefix(prefix)
             .scope(webhook::call(db.clone()))
@@ -24,58 +29,75 @@ async fn a_redelivery_with_another_prefix_succeeds_without_a_second_credit() {
     assert_eq!(postgres.query("SELECT paid FROM invoices"), "5");
 }
 
-async fn with_subscription() -> (Postgres, PgPool) {
-    let (postgres, db) = start().await;
-    postgres.query(
-        "CREATE TABLE subscriptions AS SELECT 1 AS id, 'new' AS state, 0::bigint AS event_time",
-    );
-    (postgres, db)
-}
-
-/// Delivers an event to a replica of its own, and redelivers it after an error.
-async fn deliver(db: &PgPool, state: &str, time: i64) {
-    eventually_async(DEADLINE, "the event is accepted", || {
-        alone().scope(on_subscription_changed(
-            db.clone(),
-            time.to_string(),
-            1,
-            state.into(),
-            time,
-        ))
-    })
-    .await;
-}
-
 #[tokio::test]
-async fn an_older_event_does_not_overwrite_a_concurrent_newer_one() {
-    let (postgres, db) = with_subscription().await;
-    // Without the subscription's key, both events would read the timestamp, and the older one would write last.
-    let mut gate = db.begin().await.unwrap();
-    let close = sqlx::query("SELECT FROM subscriptions FOR UPDATE");
-    close.execute(&mut *gate).await.unwrap();
-    let older = async {
-        until(&postgres, WAITING, "1").await;
-        deliver(&db, "active", 1).await;
+async fn a_payment_in_several_events_is_credited_once() {
+    let (postgres, db) = with_invoice().await;
+    let deliver = async |event, payment| {
+        eventually_async(DEADLINE, "the event is accepted", || {
+            alone().scope(webhook::deliver(db.clone(), event, payment))
+        })
+        .await;
     };
-    let open = async {
+    // The first two events overlap.
+    let mut gate = db.begin().await.unwrap();
+    let close = sqlx::query("SELECT FROM invoices FOR UPDATE");
+    close.execute(&mut *gate).await.unwrap();
+    tokio::join!(deliver("a", "first"), deliver("b", "first"), async {
         until(&postgres, WAITING, "2").await;
         gate.rollback().await.unwrap();
-    };
-    tokio::join!(deliver(&db, "cancelled", 2), older, open);
-    assert_eq!(postgres.query(STATE), "cancelled");
+    });
+    deliver("c", "first").await;
+    deliver("d", "second").await;
+    assert_eq!(postgres.query("SELECT paid FROM invoices"), "10");
 }
 
-#[tokio::test]
-async fn an_event_that_was_stored_without_request_is_replayed() {
-    #[distributed_lock(key = "event:1", remember = "30d", name = "webhook", database = db, transaction = tx)]
-    async fn earlier_version(db: PgPool) -> anyhow::Result<()> {
-        sqlx::query("UPDATE subscriptions SET state = 'once'")
-            .execute(tx)
-            .await?;
-        Ok(())
+/// The sender of the events. Its responses with the first state are delayed.
+struct Sender {
+    state: Mutex<&'static str>,
+    has_fetched: Notify,
+    may_respond: watch::Sender<bool>,
+}
+
+tokio::task_local! {
+    static SENDER: Arc<Sender>;
+}
+
+async fn fetch_state(_subscription: i64) -> anyhow::Result<String> {
+    let sender = SENDER.get();
+    let state = *sender.state.lock().unwrap();
+    sender.has_fetched.notify_one();
+    if state == "incomplete" {
+        sender.may_respond.subscribe().wait_for(|it| *it).await?;
     }
-    let (postgres, db) = with_subscription().await;
-    alone().scope(earlier_version(db.clone())).await.unwrap();
-    deliver(&db, "twice", 1).await;
-    assert_eq!(postgres.query(STATE), "once");
+    Ok(state.to_owned())
+}
+
+/// The two events have the same timestamp. Each goes to a replica of its own, as if Redis granted the lock twice.
+#[tokio::test]
+async fn a_subscription_that_is_activated_in_its_first_second_ends_up_active() {
+    let (postgres, db) = start().await;
+    postgres.query("CREATE TABLE subscriptions AS SELECT 1 AS id, 'new' AS state");
+    let sender = Arc::new(Sender {
+        state: Mutex::new("incomplete"),
+        has_fetched: Notify::new(),
+        may_respond: watch::Sender::new(false),
+    });
+    let deliver = |subscription| {
+        let call = alone().scope(on_subscription_changed(&db, subscription));
+        SENDER.scope(Arc::clone(&sender), call)
+    };
+    let activate = async {
+        sender.has_fetched.notified().await;
+        *sender.state.lock().unwrap() = "active";
+        deliver(1).await.unwrap();
+        sender.may_respond.send_replace(true);
+    };
+    let (stale, ()) = tokio::join!(deliver(1), activate);
+    assert_eq!(postgres.query("SELECT state FROM subscriptions"), "active");
+    let stale = stale.unwrap_err().downcast::<LockError>().unwrap();
+    assert!(matches!(stale, LockError::Lost { .. }), "{stale}");
+
+    deliver(1).await.unwrap();
+    assert_eq!(postgres.query("SELECT state FROM subscriptions"), "active");
+    deliver(2).await.expect_err("the subscription is unknown");
 }
