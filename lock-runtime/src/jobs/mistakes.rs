@@ -88,7 +88,7 @@ pub(super) fn check_record(
 /// the item's id.
 pub(super) fn check_repeated_inner_job(options: &LockOptions) {
     let name = options.name;
-    if let Some(outer) = InnerJobs::completed_by(options)
+    if let Some(outer) = InnerJobs::note_repetition(options)
         && SETTING_LINES.may_log(name, "repeated inside").is_some()
     {
         tracing::warn!(

@@ -2,6 +2,7 @@
 //! error, so each enclosing job keeps a list of its unfinished inner jobs.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -42,11 +43,19 @@ struct State {
     unlisted: usize,
     ran: u64,
     skipped: u64,
-    /// The last completed call of each function, at any depth. Only the outermost job keeps this list. It is emptied
-    /// when an inner job fails, because a retry may then skip the steps before that job.
-    completed: BTreeMap<&'static str, Id>,
+    /// The last completed call of each function, at any depth. Only the outermost job keeps this list.
+    completed: CompletedCalls,
     /// This lease's own registration with the enclosing jobs, if there are any.
     call: Option<InnerCall>,
+}
+
+type CompletedCalls = BTreeMap<&'static str, Completed>;
+
+#[derive(Debug)]
+struct Completed {
+    id: Id,
+    /// Whether an inner job has failed since this call was completed or last skipped. Its retry may repeat the call.
+    expects_retry: bool,
 }
 
 /// A call to a job from inside another job. No enclosing job counts as successful until the call is
@@ -111,18 +120,26 @@ impl InnerCall {
 impl Drop for InnerCall {
     fn drop(&mut self) {
         if !self.is_done {
-            self.parent.change_completed(BTreeMap::clear);
+            self.parent.change_completed(|calls| {
+                for call in calls.values_mut() {
+                    call.expects_retry = true;
+                }
+            });
         }
     }
 }
 
 impl InnerJobs {
-    /// Returns the name of the outermost enclosing job, if its run has just completed this function's key and tick.
-    pub(crate) fn completed_by(options: &LockOptions) -> Option<&'static str> {
+    /// Notes that a job is skipped as already done. Returns the name of the outermost enclosing job, if its run has
+    /// just completed this function's key and tick, and no failure explains the second call.
+    pub(crate) fn note_repetition(options: &LockOptions) -> Option<&'static str> {
         let parent = current::innermost()?;
         let outermost = parent.jobs().last()?;
-        let last = |state: &mut State| state.completed.get(options.name).copied();
-        (outermost.inner_jobs.change(last)? == id_of(options)).then_some(outermost.options.name)
+        outermost.inner_jobs.change(|state| {
+            let last = state.completed.get_mut(options.name)?;
+            let is_mistake = last.id == id_of(options) && !take(&mut last.expects_retry);
+            is_mistake.then_some(outermost.options.name)
+        })
     }
 
     /// Counts an inner job as run or skipped in the nearest enclosing job.
@@ -174,7 +191,7 @@ impl LeaseInner {
     }
 
     /// Applies `change` to the completed calls of the outermost job, if there is one.
-    fn change_completed(&self, change: impl FnOnce(&mut BTreeMap<&'static str, Id>)) {
+    fn change_completed(&self, change: impl FnOnce(&mut CompletedCalls)) {
         if let Some(outermost) = self.jobs().last() {
             outermost
                 .inner_jobs
@@ -192,8 +209,12 @@ impl LeaseInner {
         if self.job_has_succeeded() {
             // The body has not started if the database showed the job as done.
             if self.run.started.get().is_some() {
+                let completed = Completed {
+                    id: call.id,
+                    expects_retry: false,
+                };
                 call.parent.change_completed(|calls| {
-                    calls.insert(self.options.name, call.id);
+                    calls.insert(self.options.name, completed);
                 });
             }
             call.finish();

@@ -63,6 +63,10 @@ async fn a_key_without_the_tenant_is_reported_once_per_function() {
                 Ok(())
             };
             job(&format!("tenant:{tenant}"), steps).await?;
+            if tenant == 0 {
+                // A failure explains only one further call of each function.
+                job("mail", fail()).await.unwrap_err();
+            }
         }
         tokio::join!(concurrent(), concurrent());
         Ok(())

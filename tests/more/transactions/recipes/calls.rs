@@ -15,6 +15,12 @@ pub(super) mod webhook {
         deliver(db, "a", "payment").await
     }
 
+    /// Calls the function a second time for the event of [`call`].
+    #[cfg(test)]
+    pub(crate) async fn other_invoice(db: sqlx::PgPool) -> anyhow::Result<()> {
+        on_invoice_paid(db, "a".to_owned(), "payment".to_owned(), 2, 5).await
+    }
+
     pub(crate) async fn deliver(
         db: sqlx::PgPool,
         event: &str,

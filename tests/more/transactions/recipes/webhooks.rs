@@ -49,6 +49,9 @@ async fn a_payment_in_several_events_is_credited_once() {
     deliver("c", "first").await;
     deliver("d", "second").await;
     assert_eq!(postgres.query("SELECT paid FROM invoices"), "10");
+    let error = alone().scope(webhook::other_invoice(db.clone())).await;
+    let error = error.unwrap_err().downcast::<LockError>().unwrap();
+    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
 }
 
 /// The sender of the events. Its responses with the first state are delayed.
