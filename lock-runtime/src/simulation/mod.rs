@@ -6,7 +6,8 @@
 //! In some worlds, the servers have a limited service rate, which [`overload`] exceeds.
 //!
 //! `LOCK_SEED=17` runs one seed per kind of world, and prints its complete log if it fails. `LOCK_SEED=0..100000` runs
-//! a range. Tests with fixed seeds ignore the variable.
+//! a range. Tests with fixed seeds ignore the variable. `LOCK_DIGESTS=1` prints a digest of each world's log, which
+//! shows whether a restructuring has changed the protocol.
 
 #![cfg_attr(not(feature = "remember"), allow(dead_code))]
 
@@ -26,6 +27,7 @@ mod server;
 mod workload;
 mod world;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -52,6 +54,14 @@ fn seeds_from_env() -> Option<Range<u64>> {
     })
 }
 
+fn print_digest(seed: u64, outcome: &Outcome) {
+    let mut hash = DefaultHasher::new();
+    for line in &outcome.log {
+        line.to_string().hash(&mut hash);
+    }
+    println!("world {seed} {} {:x}", outcome.log.len(), hash.finish());
+}
+
 /// Runs the seeds in parallel on all CPUs. Returns the combined coverage and the outcomes of the seeds that failed.
 fn run_all(seeds: &Range<u64>) -> (Coverage, Vec<(u64, Outcome)>) {
     let next = AtomicU64::new(seeds.start);
@@ -66,6 +76,9 @@ fn run_all(seeds: &Range<u64>) -> (Coverage, Vec<(u64, Outcome)>) {
                         return;
                     }
                     let outcome = run(seed, None);
+                    if std::env::var_os("LOCK_DIGESTS").is_some() {
+                        print_digest(seed, &outcome);
+                    }
                     let (coverage, failed) = &mut *results.lock().expect("results");
                     coverage.add_all(&outcome.coverage);
                     if !outcome.violations.is_empty() {
