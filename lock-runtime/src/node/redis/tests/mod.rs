@@ -19,6 +19,7 @@ use crate::node::testing::{self, ask};
 use crate::telemetry::NodeMeter;
 
 mod replicas;
+mod responses;
 
 const KEY: &str = "shop:order:1";
 
