@@ -8,7 +8,10 @@ use redis::{Cmd, Pipeline, RedisConnectionInfo, RedisError, Value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::commands::{Form, Pair, command_for, take_missing_flag};
+use super::commands::responses::{
+    RENEWED, RESTORED, ReleaseOutcome, ReleaseResponse, renewal_missed_lock,
+};
+use super::commands::{Form, Pair, command_for, note_remaining};
 use super::config::ServerConfig;
 use super::connection::{
     Address, Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, text, without_password,
@@ -25,12 +28,6 @@ use crate::node::{
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
-
-/// The response of a release script that has also deleted a list of waiters. Without such a list, it returns 1.
-const RELEASED_WITH_WAITERS: i64 = 2;
-
-/// What `release_result.lua` adds to its response if it has stored a result without its value.
-const WITHOUT_VALUE: i64 = 2;
 
 const NO_EARLIER_ANSWER: &str = "no answer to an earlier request";
 
@@ -167,7 +164,22 @@ impl Server {
         request.reply.send(answer);
     }
 
-    fn read_answer(&self, request: &NodeCommand, answer: Value) -> Result<Answer, NodeError> {
+    fn record_response(&self, request: &QueuedRequest) {
+        // A late response does not show that the server has recovered.
+        if !request.is_overdue {
+            self.round_trips
+                .record_response(request.request.deadline.start());
+        }
+    }
+
+    fn report_missing_lock(&self, request: &QueuedRequest) {
+        if self.guard.votes().is_ok() {
+            request.reply.report_missing_lock();
+        }
+    }
+
+    fn read_answer(&self, queued: &QueuedRequest, answer: Value) -> Result<Answer, NodeError> {
+        let request = &*queued.request;
         let answer = match answer {
             Value::Nil | Value::Int(_) => answer,
             other => other
@@ -175,6 +187,9 @@ impl Server {
                 .map_err(|error| self.handle_refusal(&error))?,
         };
         let token = &request.owner.token;
+        if request.is_renewal() && renewal_missed_lock(&answer, token) {
+            self.report_missing_lock(queued);
+        }
         match (&request.action, answer) {
             (
                 Action::Acquire {
@@ -198,7 +213,7 @@ impl Server {
                 Ok(Answer::granted(stored.unsigned_abs()))
             }
             // An abstaining server also receives renewals, so that it has the lock by the time it votes again.
-            (Action::Renew { .. }, Value::Int(1)) => {
+            (Action::Renew { .. }, Value::Int(RENEWED | RESTORED)) => {
                 self.guard.votes()?;
                 Ok(Answer::granted(0))
             }
@@ -207,30 +222,10 @@ impl Server {
                 self.guard.votes()?;
                 Ok(Answer::found(&owner, token))
             }
-            (Action::Release { .. } | Action::Mark { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
-            (Action::Release { record, .. }, Value::Int(code @ 1..=4))
-                if code <= RELEASED_WITH_WAITERS || record.is_some() =>
-            {
-                let lacks_value = code > RELEASED_WITH_WAITERS;
-                let released = if lacks_value {
-                    code - WITHOUT_VALUE
-                } else {
-                    code
-                };
-                if lacks_value && let Some(left_out) = CALL_LINES.may_log("", "node full") {
-                    let node = Arc::clone(&self.config.name);
-                    report(
-                        move || tracing::error!(%node, left_out, "lock node is full, so it stored a result without its value"),
-                    );
-                }
-                if record.is_some() {
-                    // An abstaining server stores the record, but must not count towards the majority.
-                    self.guard.votes()?;
-                }
-                Ok(Answer::Released {
-                    others_wait: released == RELEASED_WITH_WAITERS,
-                })
+            (Action::Release { record, .. }, Value::Int(code)) => {
+                self.read_release(queued, ReleaseResponse::of_script(code, record.is_some()))
             }
+            (Action::Mark { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
             (Action::Mark { .. }, Value::Int(1)) => self.guard.votes().map(|()| Answer::granted(0)),
             (Action::Mark { .. }, Value::Array(age)) => match *age {
                 [Value::Int(age)] => Ok(Answer::Marked(Duration::from_millis(age.unsigned_abs()))),
@@ -244,6 +239,38 @@ impl Server {
             }
             _ => Err(NOT_REDIS.into()),
         }
+    }
+
+    fn read_release(
+        &self,
+        queued: &QueuedRequest,
+        response: ReleaseResponse,
+    ) -> Result<Answer, NodeError> {
+        if response.missed_lock {
+            self.report_missing_lock(queued);
+        }
+        let (others_wait, dropped_value) = match response.outcome {
+            ReleaseOutcome::Released {
+                others_wait,
+                dropped_value,
+            } => (others_wait, dropped_value),
+            ReleaseOutcome::NotOurs => return Ok(Answer::NotOurs),
+            ReleaseOutcome::Invalid => return Err(NOT_REDIS.into()),
+        };
+        if dropped_value && let Some(left_out) = CALL_LINES.may_log("", "node full") {
+            let node = Arc::clone(&self.config.name);
+            report(
+                move || tracing::error!(%node, left_out, "lock node is full, so it stored a result without its value"),
+            );
+        }
+        if let Action::Release {
+            record: Some(_), ..
+        } = queued.request.action
+        {
+            // An abstaining server stores the record, but must not count towards the majority.
+            self.guard.votes()?;
+        }
+        Ok(Answer::Released { others_wait })
     }
 
     fn handle_refusal(&self, error: &RedisError) -> NodeError {
@@ -389,20 +416,11 @@ fn read_lookup(
 impl ReadAnswer for Server {
     fn read(self: Arc<Self>, mut request: QueuedRequest, answer: Result<Value, NodeError>) {
         match &answer {
-            // A late response does not show that the server has recovered.
-            Ok(_) if request.is_overdue => {}
-            Ok(_) => self
-                .round_trips
-                .record_response(request.request.deadline.start()),
+            Ok(_) => self.record_response(&request),
             Err(NodeError::Failed(Failure::Silent, _)) => self.round_trips.record_timeout(),
             Err(_) => {}
         }
-        let answer = answer.and_then(|mut answer| {
-            if take_missing_flag(&request.request, &mut answer) && self.guard.votes().is_ok() {
-                request.reply.report_missing_lock();
-            }
-            self.read_answer(&request.request, answer)
-        });
+        let answer = answer.and_then(|answer| self.read_answer(&request, answer));
         if let Err(error) = &answer
             && error
                 .refusal()
@@ -420,10 +438,17 @@ impl ReadAnswer for Server {
         }
     }
 
-    fn read_pair(self: Arc<Self>, request: QueuedRequest, answers: [Value; 2]) {
-        match self.merge(&request.request, answers) {
-            Some(answer) => self.read(request, Ok(answer)),
-            None => self.queue(request, None),
+    fn read_pair(self: Arc<Self>, request: QueuedRequest, [first, second]: [Value; 2]) {
+        if let Action::Acquire { .. } = request.request.action {
+            note_remaining(&request.request, &first, &second);
+            self.read(request, Ok(first));
+        } else if let Some(response) = ReleaseResponse::of_native(&first, &second) {
+            self.record_response(&request);
+            let answer = self.read_release(&request, response);
+            self.deliver(request, answer);
+        } else {
+            self.check_native_release(first);
+            self.queue(request, None);
         }
     }
 }

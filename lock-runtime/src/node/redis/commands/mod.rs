@@ -1,9 +1,9 @@
 //! Builds the Redis commands and script calls for lock requests.
 
 pub(in crate::node) mod encoder;
-mod missing;
 mod pairs;
 pub(in crate::node) mod refusal;
+pub(super) mod responses;
 mod survey;
 mod watch;
 
@@ -15,7 +15,7 @@ use crate::node::{
     Action, Fence, Kept, Lookup, MAX_AHEAD, NodeCommand, RecordValidity, ResultLookup,
 };
 use encoder::Packed;
-pub(super) use missing::take_missing_flag;
+pub(super) use pairs::note_remaining;
 pub(super) use survey::survey;
 pub(super) use watch::watch;
 

@@ -1,4 +1,4 @@
-//! Decides when it is faster to send a request as [two commands](Pair), and merges their responses.
+//! Decides when it is faster to send a request as [two commands](Pair), and reads what only a pair reports.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -38,34 +38,25 @@ impl Server {
         }
     }
 
-    /// Merges a pair's responses into the response that the single-command form would have returned. Returns `None` if
-    /// `DELEX` or `DELIFEQ` did not delete the lock, in which case the caller must send the release script.
-    pub(in crate::node::redis) fn merge(
-        &self,
-        request: &NodeCommand,
-        [first, second]: [Value; 2],
-    ) -> Option<Value> {
-        if let Action::Acquire { .. } = request.action {
-            if let (Some(remaining), Value::Int(millis)) = (request.owner.remaining.get(), second)
-                && is_held(&first)
-            {
-                // A `PTTL` of -1 means that the lock has no TTL, and -2 that it vanished between the two commands.
-                let left = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
-                remaining.get_or_init(|| (millis != -1).then_some(left));
-            }
-            return Some(first);
-        }
-        if first == Value::Int(1) {
-            return Some(Value::Int(if second == Value::Int(1) { 2 } else { 1 }));
-        }
-        if let Err(error) = first.extract_error()
+    /// Stops using `DELEX` or `DELIFEQ` if this response shows that the server does not accept it.
+    pub(in crate::node::redis) fn check_native_release(&self, response: Value) {
+        if let Err(error) = response.extract_error()
             && let RefusalKind::UnknownCommand | RefusalKind::CommandNotPermitted =
                 RefusalKind::read(&text(&error))
         {
             self.refuses_native_release.store(true, Relaxed);
         }
-        // Fall back to the script, which also deletes the tombstone of a forced release.
-        None
+    }
+}
+
+/// Passes a busy lock's remaining TTL to the caller, from the responses to an acquire and to the `PTTL` after it.
+pub(in crate::node::redis) fn note_remaining(request: &NodeCommand, acquire: &Value, pttl: &Value) {
+    if let (Some(remaining), &Value::Int(millis)) = (request.owner.remaining.get(), pttl)
+        && is_held(acquire)
+    {
+        // A `PTTL` of -1 means that the lock has no TTL, and -2 that it vanished between the two commands.
+        let left = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+        remaining.get_or_init(|| (millis != -1).then_some(left));
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::{Caller, Outbox, Shared};
 use crate::node::Action;
+use crate::node::redis::commands::responses::ReleaseResponse;
 
 pub(super) struct InFlight {
     shared: Arc<Shared>,
@@ -91,7 +92,7 @@ impl InFlight {
             }
             Some(Caller::Discard { release, .. }) => {
                 if let Some((owner, node)) = release
-                    && has_released(self.answers.first(), &value)
+                    && ReleaseResponse::is_complete(self.answers.first(), &value)
                 {
                     owner.sent_to.clear(node);
                 }
@@ -166,14 +167,5 @@ fn time_out(caller: &mut Caller) {
     if let Caller::Lock(server, queued) = mem::replace(caller, placeholder) {
         let timeout = queued.request.deadline.missed();
         server.read(queued, Err(timeout));
-    }
-}
-
-/// Whether the responses to a release prove that nothing is left to release. `native` is the response to `DELEX` or
-/// `DELIFEQ`, which leave the tombstone of a forced release in place.
-fn has_released(native: Option<&Value>, last: &Value) -> bool {
-    match native {
-        Some(deleted) => *deleted == Value::Int(1),
-        None => matches!(last, Value::Int(_)),
     }
 }
