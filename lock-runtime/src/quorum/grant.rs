@@ -16,7 +16,7 @@ use super::stored::Found;
 use super::{AcquireRequest, Quorum, Tenure};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Fence, Kept, KeptResult, Ownership, Token};
+use crate::node::{Fence, Kept, KeptResult, Ownership};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -58,8 +58,8 @@ impl Grant {
             fence_count,
             ..
         } = request;
-        let owner_token = match &request.held_as {
-            Some(token) => Token::clone(token),
+        let owner_token = match request.held_as() {
+            Some(token) => token.clone(),
             None => quorum.owner_tokens.fresh(quorum.label.as_ref())?,
         };
         quorum.lifecycle.grants.enter();
@@ -69,7 +69,7 @@ impl Grant {
             owner: Ownership::new(request.wire_key(&quorum.prefix), owner_token),
             ttl: *ttl,
             sent: quorum.runtime.now(),
-            fence: match request.result_token {
+            fence: match request.fencing_token() {
                 Some(token) => Some(Block::new(token, 1)),
                 None => quorum.fences.propose(*fence_count),
             },
@@ -79,7 +79,7 @@ impl Grant {
             releases_in_background: false,
             handovers: 0,
             found: Found::Nothing,
-            keeps_lock: request.held_as.is_some(),
+            keeps_lock: request.held_as().is_some(),
             success: None,
             is_released: false,
         })

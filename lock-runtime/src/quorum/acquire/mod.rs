@@ -18,7 +18,7 @@ use super::startup::bootstrap;
 use super::{Grant, NotAcquired, Quorum};
 use crate::error::{LockError, Vote};
 use crate::key::LockKey;
-use crate::node::{Lookup, ResultLookup};
+use crate::node::Lookup;
 
 use request::{AcquireRequest, Strategy};
 use round::Round;
@@ -28,7 +28,7 @@ impl Quorum {
     /// lock, unless the caller already held it (see `held_as`).
     async fn run_round(self: &Arc<Self>, request: &AcquireRequest) -> Result<Grant, NotAcquired> {
         // A repeated round has a new owner token, which a caller that already holds the lock cannot use.
-        let mut may_repeat = request.held_as.is_none();
+        let mut may_repeat = request.held_as().is_none();
         loop {
             // 1. Draw a random owner token, and start the clock.
             let mut round = Round::new(self, request)?;
@@ -117,8 +117,7 @@ impl Quorum {
         request: &AcquireRequest,
     ) -> Result<Slot, LockError> {
         let slot = self.admit_attempt(request).await?;
-        // A lock that is acquired to retry storing a result is not renewed, so it needs no renewal capacity.
-        if request.lookup != Some(Lookup::Result(ResultLookup::IgnoreResult)) {
+        if request.completion.is_none() {
             self.capacity.check_renewals(&request.key)?;
         }
         self.held_back.send_now(&request.key);

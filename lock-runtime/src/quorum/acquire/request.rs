@@ -22,17 +22,24 @@ pub(crate) struct AcquireRequest {
     /// Whether the attempt goes ahead of new calls and is never rejected if the servers are overloaded. This is for
     /// nested calls, jobs, leaders, operators and calls that have already used the servers.
     pub(crate) has_priority: bool,
-    /// For an attempt to store a result, the time from which a reduced limit no longer delays it.
-    pub(crate) send_by: Option<Instant>,
     /// Receives a busy lock's remaining TTL. Set for a single-key call's last attempt if the lock is likely to be busy.
     pub(crate) remaining: Option<Remaining>,
     pub(crate) result_limit: Option<Arc<ResultLimit>>,
-    /// The owner token with which the caller already holds the lock. If set, a failed attempt keeps the lock, unless it
-    /// found a result to copy to the other nodes.
+    pub(crate) completion: Option<Completion>,
+}
+
+/// Marks an attempt that only completes the work of a function that has ended, by storing its outcome. It has the
+/// highest priority, and needs no renewal capacity because its lock is never renewed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Completion {
+    /// The time from which a reduced limit no longer delays the attempt.
+    pub(crate) send_by: Option<Instant>,
+    /// The owner token with which the caller still holds the lock. If set, a failed attempt keeps the lock, unless it
+    /// found a value to copy to the other nodes.
     pub(crate) held_as: Option<Arc<Token>>,
-    /// The fencing token under which the caller has sent its own result. It is requested again, because an attempt with
-    /// a larger one would make the nodes reject every copy of that result, even if the attempt times out.
-    pub(crate) result_token: Option<u64>,
+    /// The fencing token under which the caller has sent its outcome. It is requested again, because an attempt with a
+    /// larger one would make the nodes reject every copy of that outcome, even if the attempt times out.
+    pub(crate) fencing_token: Option<u64>,
 }
 
 impl AcquireRequest {
@@ -53,12 +60,20 @@ impl AcquireRequest {
             lookup: None,
             origin: Origin::New,
             has_priority: false,
-            send_by: None,
             remaining: None,
             result_limit: None,
-            held_as: None,
-            result_token: None,
+            completion: None,
         }
+    }
+
+    /// The owner token with which the caller already holds the lock, if it does.
+    pub(in crate::quorum) fn held_as(&self) -> Option<&Token> {
+        self.completion.as_ref()?.held_as.as_deref()
+    }
+
+    /// The fencing token that the caller already has, if it needs that one again.
+    pub(in crate::quorum) fn fencing_token(&self) -> Option<u64> {
+        self.completion.as_ref()?.fencing_token
     }
 
     /// The size of a stored result that a node omitted from its response because it exceeds `result_limit`.

@@ -9,7 +9,7 @@ use super::load::Load;
 use super::{Denied, Priority, Slot};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Lag, Lookup, Node, ResultLookup, ShardId};
+use crate::node::{Lag, Node, ShardId};
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::verdict::refusal;
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Origin, Quorum};
@@ -26,9 +26,7 @@ impl Quorum {
             None => self.shard(&self.prefix, request.key.as_str()),
         };
         let priority = match request.origin {
-            _ if request.lookup == Some(Lookup::Result(ResultLookup::IgnoreResult)) => {
-                Priority::Result
-            }
+            _ if request.completion.is_some() => Priority::Completion,
             Origin::Running => Priority::Nested,
             Origin::New if request.has_priority => Priority::High,
             Origin::New => Priority::Normal,
@@ -36,8 +34,9 @@ impl Quorum {
         if let Some(slot) = self.try_slot(shard, priority) {
             return Ok(slot);
         }
+        let send_by = request.completion.as_ref().and_then(|it| it.send_by);
         // Boxed, so that the future of each call stays small.
-        match Box::pin(self.wait_to_attempt(shard, priority, request.send_by)).await {
+        match Box::pin(self.wait_to_attempt(shard, priority, send_by)).await {
             Ok(slot) => Ok(slot),
             Err(Denied::Stopped) => Err(LockError::shutting_down(&request.key)),
             Err(Denied::Overloaded) => {
@@ -66,7 +65,7 @@ impl Quorum {
         {
             return outcome;
         }
-        self.wait_for_slot(shard, Priority::UrgentResult).await
+        self.wait_for_slot(shard, Priority::UrgentCompletion).await
     }
 
     /// Names the nodes that have kept an attempt from starting.

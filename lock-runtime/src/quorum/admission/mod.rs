@@ -43,11 +43,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The kinds of request, in the order in which they get the slots of a reduced window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// An attempt to store a result whose lock is close to expiry. A reduced limit does not apply, because the work could
-    /// otherwise be repeated. Like any attempt, it waits for servers that are [behind](Lag::Behind).
-    UrgentResult,
-    /// Another attempt to store a result.
-    Result,
+    /// A completion whose lock is close to expiry. A reduced limit does not apply, because the work could otherwise be
+    /// repeated. Like any attempt, it waits for servers that are [behind](Lag::Behind).
+    UrgentCompletion,
+    /// Any other attempt that [completes](super::acquire::request::Completion) the work of a function that has ended.
+    Completion,
     Renewal,
     /// An attempt by a running function.
     Nested,
@@ -60,8 +60,8 @@ pub(super) enum Priority {
 
 impl Priority {
     const ALL: [Self; 7] = [
-        Self::UrgentResult,
-        Self::Result,
+        Self::UrgentCompletion,
+        Self::Completion,
         Self::Renewal,
         Self::Nested,
         Self::High,

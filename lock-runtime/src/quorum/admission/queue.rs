@@ -170,8 +170,8 @@ impl Queue {
         match load.lag {
             _ if self.window.in_use(priority) >= MAX_LIMIT => false,
             Lag::Behind => false,
-            _ if priority == Priority::UrgentResult || !self.window.is_reduced() => true,
-            _ if priority == Priority::Result && load.is_shutting_down => true,
+            _ if priority == Priority::UrgentCompletion || !self.window.is_reduced() => true,
+            _ if priority == Priority::Completion && load.is_shutting_down => true,
             Lag::CaughtUp => self.fits_window(priority, load),
             // If an overload has caused the outage, more attempts would keep the remaining nodes overloaded. A few are
             // needed, for example to detect that a Redis replica is back.

@@ -25,6 +25,7 @@ use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Content, Kept, KeptResult, Kind, Lookup, ResultLimit, ResultLookup};
+use crate::quorum::acquire::request::Completion;
 use crate::quorum::release::LateWait;
 use crate::quorum::{
     AcquireRequest, Grant, NotAcquired, Origin, Quorum, Release, Strategy, Unconfirmed,
@@ -183,9 +184,11 @@ impl Grant {
                 lookup: Some(Lookup::Result(ResultLookup::IgnoreResult)),
                 origin: Origin::Running,
                 has_priority: true,
-                send_by: Some(resend_by),
-                held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
-                result_token: self.fencing_token(),
+                completion: Some(Completion {
+                    send_by: Some(resend_by),
+                    held_as: is_held.then(|| Arc::new(self.owner.token.clone())),
+                    fencing_token: self.fencing_token(),
+                }),
                 ..AcquireRequest::new(&self.key, self.ttl)
             },
             _reservation: mem::replace(&mut self.found, Found::Nothing),
@@ -253,10 +256,14 @@ impl Storing {
         chosen.ok_or_else(|| self.first.result.clone())
     }
 
+    fn completion(&mut self) -> &mut Completion {
+        self.request.completion.get_or_insert_default()
+    }
+
     /// Releases the lock on the nodes that kept it after rejecting the result. This release also carries a result, so
     /// that it cannot free a lock before an earlier release has stored one.
     fn free_kept_locks(&self, chosen: Option<&KeptResult>) {
-        if self.request.held_as.is_some()
+        if self.request.held_as().is_some()
             && let Ok(mut grant) = Grant::new(&self.quorum, &self.request)
         {
             self.first.release.supersede();
@@ -280,7 +287,7 @@ impl Storing {
             // Only one attempt is exempt from the limit, and one that fails in an outage does not count.
             if self.quorum.is_available(&self.request.key) {
                 let now = self.quorum.runtime.now();
-                self.request.send_by.take_if(|send_by| *send_by <= now);
+                self.completion().send_by.take_if(|send_by| *send_by <= now);
             }
             sleep(backoff.next()).await;
         }
@@ -298,7 +305,7 @@ impl Storing {
             .settle()
             .await?
             .write_own(Arc::clone(content), *left);
-        self.request.result_token = Some(written.result.token);
+        self.completion().fencing_token = Some(written.result.token);
         Ok(written.confirmed().await?)
     }
 }

@@ -127,7 +127,7 @@ impl Round {
     /// Whether this round requests the token under which the caller has sent its own result, and a majority still
     /// accepts it.
     fn may_resend_own_result(&self, stored: &[u64]) -> bool {
-        self.request.result_token.is_some_and(|token| {
+        self.request.fencing_token().is_some_and(|token| {
             let accepting = stored.iter().filter(|stored| **stored <= token);
             self.grant.fencing_token() == Some(token)
                 && accepting.count() >= self.grant.quorum.majority()

@@ -21,7 +21,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, advance, sleep, sleep_until};
 
 use crate::manager::ManagerInner;
-use crate::node::{Action, Lookup, Node, ResultLookup};
+use crate::node::{Action, Node};
 use crate::quorum::{AcquireRequest, Fences, Quorum};
 use crate::runtime::Runtime;
 use crate::util::random;
@@ -304,9 +304,9 @@ async fn attempts_to_store_a_result_obey_a_reduced_window_until_a_shutdown() {
     world.time_out(millis(300)).await;
     sleep(millis(100)).await;
     let quorum = &world.locks.inner.quorum;
-    let admitted_of_20 = |lookup| {
+    let admitted_of_20 = |completion| {
         let request = AcquireRequest {
-            lookup,
+            completion,
             has_priority: true,
             ..AcquireRequest::new(&"k".into(), TTL)
         };
@@ -315,10 +315,10 @@ async fn attempts_to_store_a_result_obey_a_reduced_window_until_a_shutdown() {
         slots.len()
     };
     assert!(admitted_of_20(None) < 5);
-    let storing = Lookup::Result(ResultLookup::IgnoreResult);
-    assert!(admitted_of_20(Some(storing)) < 5);
+    let storing = crate::quorum::acquire::request::Completion::default;
+    assert!(admitted_of_20(Some(storing())) < 5);
     quorum.lifecycle.drain();
-    assert_eq!(admitted_of_20(Some(storing)), 20);
+    assert_eq!(admitted_of_20(Some(storing())), 20);
 }
 
 #[tokio::test(start_paused = true)]
