@@ -1,6 +1,6 @@
 //! Jobs: functions that succeed once for each due time, period or tick.
 //!
-//! `quorum/stored/record.rs` describes how the nodes agree on a job's last-run record.
+//! `quorum/stored/job_round.rs` describes how the nodes agree on a job's last-run record.
 
 pub(crate) mod call;
 #[cfg(feature = "cron")]

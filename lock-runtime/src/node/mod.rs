@@ -41,7 +41,7 @@ pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remainin
 pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, KeptRecord, MAX_AHEAD, Order, Record, RecordValidity, TOKEN_LIMIT, latest,
 };
-pub(crate) use stored::result::{Content, KeptResult, Kind, ResultLimit, ResultLookup};
+pub(crate) use stored::result::{Content, KeptResult, Kind, LookupLimit, ResultLookup};
 pub(crate) use stored::{Kept, KeptMark, Lookup};
 pub(crate) use watch::Watch;
 

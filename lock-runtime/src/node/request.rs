@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::redis::commands::encoder::Packed;
-use super::{Deadline, Kept, LockOwner, Lookup, NodeError, ResultLimit, Token};
+use super::{Deadline, Kept, LockOwner, Lookup, LookupLimit, NodeError, Token};
 use crate::util::atomic;
 
 /// State shared by all requests with one owner token, from the attempt to acquire the lock until its release.
@@ -27,7 +27,7 @@ pub(crate) struct Ownership {
     pub(super) was_replaced: AtomicBool,
     /// Set if the caller expects the lock to be busy and wants to learn its remaining TTL.
     pub(crate) remaining: OnceLock<Remaining>,
-    pub(crate) result_limit: OnceLock<Arc<ResultLimit>>,
+    pub(crate) lookup_limit: OnceLock<Arc<LookupLimit>>,
 }
 
 /// A cell in which a node that refuses a busy lock may store the lock's remaining TTL, or `None` if it has no TTL.
@@ -43,7 +43,7 @@ impl Ownership {
             is_superseded: AtomicBool::new(false),
             was_replaced: AtomicBool::new(false),
             remaining: OnceLock::new(),
-            result_limit: OnceLock::new(),
+            lookup_limit: OnceLock::new(),
         })
     }
 
@@ -238,10 +238,10 @@ impl NodeCommand {
     }
 
     /// Returns the size limit in bytes for a stored result in the response, if this is an acquire with a limit above
-    /// [`ResultLimit::SMALL_BYTES`]. Otherwise returns 0.
+    /// [`LookupLimit::SMALL_BYTES`]. Otherwise returns 0.
     pub(crate) fn large_result_bytes(&self) -> usize {
-        match (&self.action, self.owner.result_limit.get()) {
-            (Action::Acquire { .. }, Some(limit)) if limit.bytes > ResultLimit::SMALL_BYTES => {
+        match (&self.action, self.owner.lookup_limit.get()) {
+            (Action::Acquire { .. }, Some(limit)) if limit.bytes > LookupLimit::SMALL_BYTES => {
                 limit.bytes
             }
             _ => 0,

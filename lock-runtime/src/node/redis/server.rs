@@ -397,7 +397,7 @@ fn read_lookup(
             }
             (b"unreadable", []) => Ok(Answer::Unreadable),
             (b"large", [Value::Int(bytes)]) => {
-                let limit = request.owner.result_limit.get().ok_or(NOT_REDIS)?;
+                let limit = request.owner.lookup_limit.get().ok_or(NOT_REDIS)?;
                 limit.report(usize::try_from(*bytes).map_err(|_| NOT_REDIS)?);
                 Err(NodeError::not_asked(
                     "its result is too large for this attempt",

@@ -53,12 +53,12 @@ pub(crate) struct KeptResult {
 /// The size limit for a stored result in a node's response. A Redis node with a larger result changes nothing and
 /// reports only the size.
 #[derive(Debug)]
-pub(crate) struct ResultLimit {
+pub(crate) struct LookupLimit {
     pub(crate) bytes: usize,
     largest_reported: AtomicUsize,
 }
 
-impl ResultLimit {
+impl LookupLimit {
     /// Results up to this many bytes are read without reserving capacity on the connections, because the number of
     /// concurrent attempts is limited too.
     pub(crate) const SMALL_BYTES: usize = 1024;

@@ -108,7 +108,7 @@ pub(super) async fn acquire_in_order(
     }
     let may_fail = ranks.len() - majority(ranks.len());
     for &first in ranks.iter().take(may_fail + 1) {
-        // One node's last-run record does not prove that the job is done.
+        // One node cannot prove that the work is done.
         if round.ask_one(first).await || round.is_done_at(first) {
             round.ask(|_| true);
             let decision = lead(&round, tie_break_deadline(quorum, request.ttl)).await;

@@ -2,6 +2,9 @@
 //!
 //! [`Quorum::run_round`] is Redlock itself. [`Quorum::dispatch`] and the entry point, [`Quorum::attempt`], wrap it to
 //! handle contention, startup and overload.
+//!
+//! A request can carry a [`Lookup`], with which the nodes first check whether the work is already done. Its steps are
+//! in [`stored`](super::stored). A plain lock has none, so skip every branch with a lookup on a first reading.
 
 mod contention;
 mod probe;
@@ -17,7 +20,6 @@ use super::rules::votes::Decision;
 use super::startup::bootstrap;
 use super::{Grant, NotAcquired, Quorum};
 use crate::error::{LockError, Vote};
-use crate::key::LockKey;
 use crate::node::Lookup;
 
 use request::{AcquireRequest, Strategy};
@@ -37,26 +39,27 @@ impl Quorum {
             }
             // 2. Send the request to all nodes.
             round.ask(|_| true);
-            // 3. Count the votes. A node with a record that an operator has since cleared is asked again.
+            // 3. Count the votes.
             let mut decision = round.decide().await;
-            if decision != Decision::Granted && Box::pin(round.clear_outdated()).await {
-                decision = round.decide().await;
+            if decision != Decision::Granted
+                && let Some(lookup) = request.lookup
+            {
+                decision = Box::pin(lookup.repair(&round, decision)).await;
             }
-            let is_split = decision == Decision::Split && request.large_result().is_none();
-            let repeats = !is_split && may_repeat && round.was_interrupted(decision);
-            if !is_split && !repeats {
-                // 4. Return the lock if it has a majority and is still valid. Most calls end here.
-                return round.conclude(decision).await;
-            }
-            if is_split {
+            if round.needs_tie_break(decision) {
                 self.counters.split_votes.add();
                 return Box::pin(contention::break_tie(round)).await;
             }
-            // A connection was reset, or this process stalled. Release this token, and try once more.
-            may_repeat = false;
-            Box::pin(round.withdraw(decision)).await?;
-            #[cfg(test)]
-            self.second_attempts.add();
+            if may_repeat && round.was_interrupted(decision) {
+                // A connection was reset, or this process stalled. Release this token, and try once more.
+                may_repeat = false;
+                Box::pin(round.withdraw(decision)).await?;
+                #[cfg(test)]
+                self.second_attempts.add();
+                continue;
+            }
+            // 4. Return the lock if it has a majority and is still valid.
+            return round.conclude(decision).await;
         }
     }
 
@@ -94,8 +97,8 @@ impl Quorum {
         let mut pending_release = self.background.pending(&request.key);
         loop {
             let release = {
-                let acquired = if let Some(Lookup::Result(_)) = request.lookup {
-                    Box::pin(self.acquire_or_read_result(request, strategy)).await
+                let acquired = if request.lookup.is_some_and(Lookup::needs_agreement) {
+                    Box::pin(self.acquire_or_agree(request, strategy)).await
                 } else {
                     let slot = self.begin_attempt(request).await?;
                     let acquired = self.dispatch(request, strategy).await;
@@ -123,33 +126,6 @@ impl Quorum {
         self.held_back.send_now(&request.key);
         self.backlogs.send_now(&request.key);
         Ok(slot)
-    }
-
-    /// Acquires the lock so that an operator can clear what is stored for its key.
-    pub(super) async fn acquire_to_clear(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-        lookup: Lookup,
-    ) -> Result<Grant, LockError> {
-        /// If the process dies, the lock expires within this time.
-        const TTL: Duration = Duration::from_secs(10);
-        let request = AcquireRequest {
-            fence_count: 1,
-            lookup: Some(lookup),
-            has_priority: true,
-            ..AcquireRequest::new(key, TTL.min(max_ttl))
-        };
-        let acquired = self.attempt(&request, Strategy::AllAtOnce).await;
-        acquired.map_err(|error| match error.into_error(key) {
-            LockError::NoQuorum {
-                reason,
-                votes,
-                cause,
-                ..
-            } => cause.error(key, format!("was not cleared: {reason}"), votes),
-            error => error,
-        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::key::LockKey;
-use crate::node::{Lookup, Remaining, ResultLimit, Token};
+use crate::node::{Lookup, LookupLimit, Remaining, Token};
 use crate::quorum::Origin;
 
 /// The parameters of an attempt to acquire one lock.
@@ -16,7 +16,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) ttl: Duration,
     /// How many fencing tokens to reserve for this holder and the next ones.
     pub(crate) fence_count: u64,
-    /// The last-run record or stored result that the nodes look up first, to see whether the work is already done.
+    /// What the nodes look up first, to see whether the work is already done. A plain lock has no lookup.
     pub(crate) lookup: Option<Lookup>,
     pub(crate) origin: Origin,
     /// Whether the attempt goes ahead of new calls and is never rejected if the servers are overloaded. This is for
@@ -24,7 +24,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) has_priority: bool,
     /// Receives a busy lock's remaining TTL. Set for a single-key call's last attempt if the lock is likely to be busy.
     pub(crate) remaining: Option<Remaining>,
-    pub(crate) result_limit: Option<Arc<ResultLimit>>,
+    /// The largest value that a node may return for the lookup.
+    pub(crate) lookup_limit: Option<Arc<LookupLimit>>,
     pub(crate) completion: Option<Completion>,
 }
 
@@ -61,7 +62,7 @@ impl AcquireRequest {
             origin: Origin::New,
             has_priority: false,
             remaining: None,
-            result_limit: None,
+            lookup_limit: None,
             completion: None,
         }
     }
@@ -76,9 +77,9 @@ impl AcquireRequest {
         self.completion.as_ref()?.fencing_token
     }
 
-    /// The size of a stored result that a node omitted from its response because it exceeds `result_limit`.
-    pub(in crate::quorum) fn large_result(&self) -> Option<usize> {
-        self.result_limit.as_ref()?.oversized_bytes()
+    /// The size of a value that a node omitted from its response because it exceeds `lookup_limit`.
+    pub(in crate::quorum) fn oversized_bytes(&self) -> Option<usize> {
+        self.lookup_limit.as_ref()?.oversized_bytes()
     }
 }
 

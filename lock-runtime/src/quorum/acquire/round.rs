@@ -1,19 +1,16 @@
 //! A round requests a lock from the nodes with one owner token. An attempt may need several, for example after a split
 //! vote.
 
-mod lookup;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::LockError;
-use crate::node::{Action, Answer, Kept, Lookup, NodeCommand};
+use crate::node::{Action, Answer, Lookup, NodeCommand};
 use crate::quorum::grant::Grant;
 use crate::quorum::replies::{Inbox, IsDecided, Reply, decide, stored_tokens};
 use crate::quorum::rules::votes::Decision;
-use crate::quorum::stored::record;
 use crate::quorum::verdict::refusal::{self, is_objection};
-use crate::quorum::verdict::{NotAcquired, done, lacks_record, verdict};
+use crate::quorum::verdict::{NotAcquired, verdict};
 use crate::quorum::{AcquireRequest, Quorum};
 use crate::telemetry::{self, QuorumOutcome};
 
@@ -39,8 +36,8 @@ impl Round {
         if let Some(remaining) = &request.remaining {
             grant.owner.remaining.get_or_init(|| Arc::clone(remaining));
         }
-        if let Some(limit) = &request.result_limit {
-            grant.owner.result_limit.get_or_init(|| Arc::clone(limit));
+        if let Some(limit) = &request.lookup_limit {
+            grant.owner.lookup_limit.get_or_init(|| Arc::clone(limit));
         }
         // Check only after the grant has been counted, or a concurrent shutdown could miss it.
         if !quorum.lifecycle.accepts(request.origin) {
@@ -90,22 +87,28 @@ impl Round {
     pub(in crate::quorum) async fn decide(&self) -> Decision {
         let decision = self.count().await;
         match self.request.lookup {
-            Some(Lookup::Result(_)) if !matches!(decision, Decision::Granted | Decision::Done) => {
-                Box::pin(self.ask_to_settle(decision)).await
+            Some(lookup) if !matches!(decision, Decision::Granted | Decision::Done) => {
+                Box::pin(lookup.follow_up(self, decision)).await
             }
             _ => decision,
         }
     }
 
+    /// Waits for enough replies, and counts them.
     pub(in crate::quorum) async fn count(&self) -> Decision {
         self.replies.wait_for_decision().await;
         self.exclude_rejecting_nodes();
         self.read(|replies| verdict(self.request.lookup, replies))
     }
 
+    /// Whether concurrent callers have split the vote. That is unknown if a node has left out an oversized response.
+    pub(super) fn needs_tie_break(&self, decision: Decision) -> bool {
+        decision == Decision::Split && self.request.oversized_bytes().is_none()
+    }
+
     /// Excludes the nodes that rejected the request from the release.
     fn exclude_rejecting_nodes(&self) {
-        // An earlier request may have taken the lock on a node that has a record now.
+        // An earlier request may have taken the lock on a node that now reports the work as done.
         let has_no_earlier_grant = !self.may_have_earlier_grant.load(Ordering::Relaxed);
         self.replies.read(|replies| {
             for (node, reply) in replies.iter().enumerate() {
@@ -142,20 +145,13 @@ impl Round {
     /// The nodes that failed or rejected the request, although the lock may be free there.
     pub(in crate::quorum) fn failed(&self) -> Vec<usize> {
         let nodes = 0..self.grant.quorum.nodes.len();
-        nodes
-            .filter(|node| {
-                matches!(
-                    self.reply(*node),
-                    Some(
-                        Err(_)
-                            | Ok(Answer::Done(Kept::Run(_))
-                                | Answer::Ahead(_)
-                                | Answer::Unreadable
-                                | Answer::Full)
-                    )
-                )
-            })
-            .collect()
+        let has_failed = |node: &usize| match self.reply(*node) {
+            None => false,
+            Some(Err(_)) => true,
+            Some(Ok(Answer::Done(value))) => value.blocks_lock(),
+            Some(Ok(answer)) => is_objection(&answer),
+        };
+        nodes.filter(has_failed).collect()
     }
 
     /// Returns the lock if a quorum granted it, its fencing token (if any) is accepted and the lease is still valid.
@@ -167,8 +163,8 @@ impl Round {
         match decision {
             Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
             Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
-            // Not counted yet: the attempt is repeated with capacity reserved for the large result.
-            _ if self.request.large_result().is_some() => {}
+            // Not counted yet: the attempt is repeated with capacity reserved for the oversized response.
+            _ if self.request.oversized_bytes().is_some() => {}
             Decision::Split => telemetry::count_attempt(QuorumOutcome::Split),
             Decision::NoQuorum => telemetry::count_attempt(QuorumOutcome::Failed),
         }
@@ -191,16 +187,22 @@ impl Round {
             // Further requests for an expired lock would fail, and the error would blame the nodes.
             self.grant.check_time()?;
         }
-        if let Some(Lookup::Result(result_lookup)) = self.request.lookup {
-            Box::pin(self.prepare(result_lookup)).await?;
-        } else if self.grant.fence.is_some() {
-            let stored = self.read(stored_tokens);
-            self.grant.found = self.read(record::found);
-            self.grant.settle_fence(&stored).await?;
+        match self.request.lookup {
+            Some(lookup) => lookup.finish(&mut self).await?,
+            None => self.settle_fence().await?,
         }
         self.grant.check_time()?;
         self.grant.was_granted = true;
         Ok(self.grant)
+    }
+
+    /// Ensures that a majority has accepted the fencing token, if there is one.
+    pub(in crate::quorum) async fn settle_fence(&mut self) -> Result<(), LockError> {
+        if self.grant.fence.is_none() {
+            return Ok(());
+        }
+        let stored = self.read(stored_tokens);
+        self.grant.settle_fence(&stored).await
     }
 
     /// Ends a failed round. If every response so far is a rejection, the remaining nodes are unlikely to grant the
@@ -233,16 +235,16 @@ impl Round {
     }
 
     pub(in crate::quorum) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
-        let lookup = self.request.lookup;
         self.replies.read(|replies| {
-            let Some(record) = done(lookup, replies) else {
-                return refusal::error(&self.grant.quorum, &self.request, decision, replies).into();
-            };
-            if lacks_record(lookup, replies) {
-                // The release copies the record to the nodes that lack it.
-                self.grant.store_on_release(record.clone());
+            if let Some(lookup) = self.request.lookup
+                && let Some(proof) = lookup.done(replies)
+            {
+                if lookup.needs_copy(replies) {
+                    self.grant.store_on_release(proof.clone());
+                }
+                return NotAcquired::Done(proof);
             }
-            NotAcquired::Done(record)
+            refusal::error(&self.grant.quorum, &self.request, decision, replies).into()
         })
     }
 }

@@ -7,26 +7,20 @@
 //!
 //! An operator can clear the last run. Deleting the records would not be enough, because an unreachable node keeps its
 //! copy. A *clearing* therefore acts like a run: it acquires the lock and stores an empty record. Its fencing token is
-//! larger than those of all earlier runs, which invalidates them (see [`rules::done`](crate::quorum::rules::done)). A
-//! later caller that is blocked by an outdated record clears it on that node too.
+//! larger than those of all earlier runs, which invalidates them (see [`rules::done`](crate::quorum::rules::done)).
 //!
 //! A record is sent to all nodes, including those that did not grant the lock, and a delayed release never overwrites a
-//! newer record. With `tick` or `cron`, one node's record among a quorum of votes is enough to skip the job. With
-//! `every`, a node whose clock has stopped would report the job as done forever, so the job runs whenever a majority
-//! grants the lock.
+//! newer record. [`job_round`](super::job_round) describes how a later caller finds it.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{Found, records};
+use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{
-    Answer, EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order, Record, RecordValidity,
-    latest,
+    EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order, Record, RecordValidity,
 };
-use crate::quorum::replies::Reply;
-use crate::quorum::rules::done::{JobVote, is_done};
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
 use crate::util::wall_clock::span;
@@ -231,43 +225,6 @@ impl Schedule {
             owner,
         }
     }
-}
-
-/// Returns the latest last-run record if the replies prove that the job is done.
-pub(in crate::quorum) fn done(job: Job, replies: &[Reply]) -> Option<KeptRecord> {
-    let is_done = is_done(&job_votes(replies), job.validity == RecordValidity::Always);
-    last_run(replies).1.filter(|_| is_done)
-}
-
-/// Collects the latest run and clearing from the replies of a granted round.
-pub(in crate::quorum) fn found(replies: &[Reply]) -> Found {
-    let (cleared, last_run) = last_run(replies);
-    Found::Job { cleared, last_run }
-}
-
-/// Converts each node's reply to its vote on whether the job is done.
-pub(in crate::quorum) fn job_votes(replies: &[Reply]) -> impl Iterator<Item = JobVote> + Clone {
-    replies.iter().map(|reply| match reply {
-        None => JobVote::Pending,
-        Some(Ok(Answer::Granted { record, .. })) => JobVote::Granted {
-            cleared: record
-                .as_ref()
-                .and_then(Kept::run)
-                .map_or(0, |kept| kept.record.order.cleared),
-        },
-        Some(Ok(Answer::Done(Kept::Run(kept)))) => JobVote::Done {
-            cleared: kept.record.order.cleared,
-            token: kept.record.order.token,
-        },
-        Some(Ok(Answer::Held(_))) => JobVote::Held,
-        Some(_) => JobVote::Failed,
-    })
-}
-
-/// The fencing token of the last clearing, and the last run after it.
-fn last_run(replies: &[Reply]) -> (u64, Option<KeptRecord>) {
-    let (cleared, last) = latest(records(replies).filter_map(Kept::run));
-    (cleared, last.cloned())
 }
 
 impl Grant {

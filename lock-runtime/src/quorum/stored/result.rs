@@ -1,19 +1,11 @@
-//! Agrees on one result for a key with `remember`.
-//!
-//! This is single-decree Paxos: the fencing token is the ballot number, the lock request is the prepare phase, and the
-//! release is the accept phase. A result is *chosen* once a majority has it under the same token. A caller that gets
-//! the lock and finds a result does not run its function. Instead, it *settles* the result by writing it back under its
-//! own token.
+//! Stores the result of a function with `remember`. This is the accept phase of the agreement that
+//! [`result_round`](super::result_round) describes.
 //!
 //! A node rejects a proposed result if another caller has stored a larger token there. If the lease was still valid,
 //! that node keeps the holder's lock while the holder proposes its result again, so that no other function starts in
 //! between. The holder keeps its token unless another caller has outbid it, so its earlier copies stay valid.
 //!
 //! Clearing a result stores a placeholder in the same way. A caller that finds the placeholder runs its function.
-//!
-//! Reading a chosen result takes one round trip, or two if it exceeds 1 KiB. Renewals share the connection, so a
-//! manager limits concurrent reads of large results to 256 KiB per [`Origin`], and requests no more from a node that
-//! has 1 MiB outstanding.
 
 use std::mem;
 use std::sync::Arc;
@@ -24,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Content, Kept, KeptResult, Kind, Lookup, ResultLimit, ResultLookup};
+use crate::node::{Content, Kept, KeptResult, Kind, Lookup, ResultLookup};
 use crate::quorum::acquire::request::Completion;
 use crate::quorum::release::LateWait;
 use crate::quorum::{
@@ -39,89 +31,18 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(5), Duration:
 /// node.
 const CLEARING_TTL_MARGIN: Duration = Duration::from_secs(60);
 
-impl Quorum {
-    /// Makes an attempt that also looks up the stored result. A small result arrives with the first responses. For a
-    /// large one, the attempt waits for capacity on the connections and repeats the request.
-    pub(in crate::quorum) async fn acquire_or_read_result(
-        self: &Arc<Self>,
-        request: &AcquireRequest,
-        strategy: Strategy,
-    ) -> Result<Grant, NotAcquired> {
-        let mut request = request.clone();
-        let mut large = 0;
-        loop {
-            request.result_limit = Some(ResultLimit::new(ResultLimit::SMALL_BYTES.max(large)));
-            let bytes = self.read_budget.reserve_bytes(request.origin, large).await;
-            let _bytes = bytes.ok_or_else(|| LockError::shutting_down(&request.key))?;
-            let slot = self.begin_attempt(&request).await?;
-            request.has_priority = true;
-            let outcome = match request.lookup {
-                Some(Lookup::Result(ResultLookup::First { .. })) => {
-                    self.acquire_and_settle(&request, strategy).await
-                }
-                _ => self.dispatch(&request, strategy).await,
-            };
-            if request.large_result().is_none() {
-                slot.finish_attempt(&outcome);
-            }
-            match (outcome, request.large_result()) {
-                (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
-                // Writing the result back needs a fencing token, so release the lock and retry with one.
-                (Ok(grant), _) if request.fence_count == 0 && grant.has_result() => {
-                    request.fence_count = 1;
-                }
-                (outcome, _) => return outcome,
-            }
-        }
-    }
-
-    /// Acquires the lock, or returns the stored result as `Done`. A request without a fencing token cannot settle a
-    /// result that is not yet chosen, so it gets the lock in that case too.
-    async fn acquire_and_settle(
-        self: &Arc<Self>,
-        request: &AcquireRequest,
-        strategy: Strategy,
-    ) -> Result<Grant, NotAcquired> {
-        let stores = request.lookup == Some(Lookup::Result(ResultLookup::First { room: Some(0) }));
-        let (reservation, room) = stores
-            .then(|| self.reserved_memory.reserve(self.runtime.now()))
-            .unzip();
-        let mut request = request.clone();
-        if let Some(room) = room {
-            request.lookup = Some(Lookup::Result(ResultLookup::First { room }));
-        }
-        let grant = self.dispatch(&request, strategy).await?;
-        if request.fence_count == 0 {
-            return Ok(grant);
-        }
-        let mut grant = grant.settle().await?;
-        if room.flatten().is_some() {
-            self.reserved_memory.record_passed_check(grant.sent);
-        }
-        let cleared = match &grant.found {
-            Found::Result(clearing) => clearing.token,
-            _ => 0,
-        };
-        grant.found = Found::NoResult {
-            cleared,
-            _reservation: reservation,
-        };
-        Ok(grant)
-    }
-}
-
 impl Grant {
     /// When a third of the lock's TTL is left. A result's retry must not wait longer, or the work could be repeated.
     fn resend_by(&self) -> Instant {
         self.sent.checked_add(self.ttl / 3 * 2).unwrap_or(self.sent)
     }
 
-    fn has_result(&self) -> bool {
+    pub(super) fn has_result(&self) -> bool {
         matches!(&self.found, Found::Result(found) if !found.was_cleared())
     }
 
     /// Writes back the result that the nodes reported, and returns it as `Done`. Returns the lock if there is no result.
-    async fn settle(mut self) -> Result<Self, NotAcquired> {
+    pub(super) async fn settle(mut self) -> Result<Self, NotAcquired> {
         let found = match mem::replace(&mut self.found, Found::Nothing) {
             Found::Result(found) if !found.was_cleared() => found,
             found => {

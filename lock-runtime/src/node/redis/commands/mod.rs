@@ -250,7 +250,7 @@ fn acquire_unless_done(
                 ResultLookup::IgnoreResult => ("over", None),
                 ResultLookup::Clear => ("clear", None),
             };
-            let limit = request.owner.result_limit.get();
+            let limit = request.owner.lookup_limit.get();
             command
                 .arg(name)
                 .arg(limit.map_or(u64::MAX, |limit| limit.bytes as u64));

@@ -1,0 +1,69 @@
+//! The steps at which a [`Lookup`] takes part in an attempt. A plain lock has no lookup, and reaches none of them.
+//!
+//! Each step only chooses between [`job_round`] and [`result_round`], which explain their part.
+
+use super::{job_round, result_round};
+use crate::node::{Answer, Kept, Lookup};
+use crate::quorum::NotAcquired;
+use crate::quorum::acquire::round::Round;
+use crate::quorum::replies::{Reply, count};
+use crate::quorum::rules::votes::Decision;
+
+impl Lookup {
+    /// Whether the attempt may have to make the nodes agree on a value, which takes further rounds.
+    pub(in crate::quorum) fn needs_agreement(self) -> bool {
+        matches!(self, Self::Result(_))
+    }
+
+    /// Returns the value that proves that the work is done, if the replies have one.
+    pub(in crate::quorum) fn done(self, replies: &[Reply]) -> Option<Kept> {
+        match self {
+            Self::Job(job) => job_round::done(job, replies).map(Kept::Run),
+            Self::Result(lookup) => result_round::chosen(lookup, replies).map(Kept::Result),
+        }
+    }
+
+    /// Whether a node granted the lock for completed work, and so needs a copy of the value that proves it.
+    pub(in crate::quorum) fn needs_copy(self, replies: &[Reply]) -> bool {
+        let may_copy = match self {
+            Self::Job(job) => job_round::may_copy(job),
+            Self::Result(_) => true,
+        };
+        may_copy
+            && count(replies, |answer| {
+                matches!(answer, Ok(Answer::Granted { .. }))
+            }) > 0
+    }
+
+    /// Follows up on a vote that neither granted the lock nor proved the work done, and returns the new decision.
+    pub(in crate::quorum) async fn follow_up(self, round: &Round, decision: Decision) -> Decision {
+        match self {
+            Self::Job(_) => decision,
+            Self::Result(_) => result_round::ask_to_settle(round, decision).await,
+        }
+    }
+
+    /// Repairs the nodes that rejected the request because of an outdated value, and returns the new decision.
+    pub(in crate::quorum) async fn repair(self, round: &Round, decision: Decision) -> Decision {
+        match self {
+            Self::Job(_) if job_round::clear_outdated(round).await => round.decide().await,
+            Self::Job(_) | Self::Result(_) => decision,
+        }
+    }
+
+    /// Finishes a granted round: has its fencing token accepted, and keeps what the nodes reported in its grant.
+    pub(in crate::quorum) async fn finish(self, round: &mut Round) -> Result<(), NotAcquired> {
+        match self {
+            Self::Job(_) => Ok(job_round::finish(round).await?),
+            Self::Result(lookup) => Box::pin(result_round::prepare(round, lookup)).await,
+        }
+    }
+}
+
+impl Kept {
+    /// Whether a node that has returned this value keeps rejecting the lock. A result does not block the caller that
+    /// writes it back.
+    pub(in crate::quorum) fn blocks_lock(&self) -> bool {
+        matches!(self, Self::Run(_))
+    }
+}
