@@ -1,6 +1,7 @@
 //! The state of held locks, from their acquisition to their release. The [`Lease`](super::Lease), the renewer and the
 //! guarded function share it.
 
+mod release;
 mod renewal;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,11 +21,11 @@ use super::result::{Chosen, FreshResult};
 use super::turns::TransactionSlot;
 use crate::error::NodeVote;
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::{Turn, handover};
+use crate::local_queue::Turn;
 use crate::node::{Content, KeptRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Marks, Quorum, Release, RenewalRound, Tenure, wait_until};
+use crate::quorum::{Grant, Marks, Quorum, RenewalRound, Tenure, wait_until};
 use crate::telemetry::{CALL_LINES, CallLosses, CallMetrics, Loss, report};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
@@ -270,14 +271,17 @@ impl LeaseInner {
     /// where the rows are the lock. With `extend = false`, the limit is the TTL instead.
     pub(crate) fn start_max_hold(&self) {
         let options = &self.options;
-        let limit = options.extend.then(|| options.max_hold());
-        if let (true, Some(limit)) = (
-            options.redis_is_optional,
-            limit.unwrap_or(Some(options.ttl)),
-        ) {
-            self.tenure
-                .expiry
-                .end_after(self.quorum.runtime.now(), limit);
+        if !options.redis_is_optional {
+            return;
+        }
+        let limit = if options.extend {
+            options.max_hold()
+        } else {
+            Some(options.ttl)
+        };
+        if let Some(limit) = limit {
+            let now = self.quorum.runtime.now();
+            self.tenure.expiry.end_after(now, limit);
         }
     }
 
@@ -340,69 +344,6 @@ impl LeaseInner {
     pub(crate) async fn ended(&self) -> End {
         wait_until(&self.ended, || self.left().is_err()).await;
         self.left().err().unwrap_or(End::Released)
-    }
-
-    /// Releases the locks, or hands a single lock to the next local caller. The release also stores any result or
-    /// last-run record on the nodes. Only the first call has an effect.
-    pub(crate) fn release(&self) -> PerKey<Release> {
-        // After a fork, the lock belongs to the parent process, and a mutex may stay locked forever in the child.
-        if self.is_released.swap(true, Ordering::AcqRel) || self.quorum.runtime.was_forked() {
-            return PerKey::new();
-        }
-        let deadline = self.deadline();
-        let is_held = deadline.is_some();
-        if let Some(deadline) = deadline
-            && !self.options.redis_is_optional
-        {
-            self.tenure.last_deadline.get_or_init(|| deadline);
-        }
-        let released_by = is_held.then_some(&self.tenure);
-        let mut state = std::mem::take(&mut *self.state());
-        self.renewer.remove(self.ticket);
-        if self.tenure.expiry.set_end(End::Released) {
-            self.record_end(End::Released);
-        }
-        self.ended.notify_waiters();
-        if self.leaves_mark() && !self.has_succeeded.load(Ordering::Acquire) {
-            self.report_doubt("the function has passed its point of no return, and has no result");
-        }
-        if let Some(result) = state.result
-            && let Some((turn, mut grant)) = state.grants.pop()
-        {
-            // The result's retries are timed by the lock's expiry, which each renewal has moved.
-            grant.sent = state.confirmed_at.unwrap_or(grant.sent);
-            grant.released_by = released_by.cloned();
-            result.store(self, turn, grant, is_held);
-            return PerKey::new();
-        }
-        let success = self.options.schedule.filter(|_| self.job_has_succeeded());
-        if success.is_some() {
-            self.metrics.succeeded(Duration::ZERO);
-        }
-        let is_alone = state.grants.len() == 1 && success.is_none();
-        let may_hand_over = is_held && state.failed_renewal.is_empty() && is_alone;
-        let releases = state.grants.into_iter().map(|(turn, mut grant)| {
-            // The nodes did not grant this lock (`redis = optional`), so there is no release to wait for and no
-            // handover.
-            if !grant.was_granted {
-                if let Some(schedule) = success {
-                    self.quorum.record_later(grant.key.clone(), schedule);
-                }
-                drop((grant, turn));
-                return None;
-            }
-            if let Some(schedule) = success {
-                grant.succeed(schedule);
-            }
-            grant.releases_in_background = self.options.releases_in_background;
-            grant.released_by = released_by.cloned();
-            match turn {
-                Some(turn) if may_hand_over => handover::hand_over_or_release(turn, grant),
-                Some(turn) => Some(handover::release(turn, grant)),
-                None => Some(grant.release()),
-            }
-        });
-        releases.flatten().collect()
     }
 
     /// How long the lock has been held.
