@@ -166,7 +166,7 @@ impl Guard {
             if not_run.is_done() {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
                 // the next call can skip the job without a query.
-                self.record(true, None);
+                self.record_success(None);
             }
             // With a stored result, also delete any in-doubt marker in Redis. The first call's process may have died
             // between committing and deleting it.
@@ -234,12 +234,10 @@ impl Guard {
         let lease = self.lease().shared();
         let ended = match &output {
             Ok(output) if !is_success(output) => Ended::Failed,
-            Ok(succeeded) => match S::COMMITS
-                .then(|| lease.begin_commit(S::ROLLS_BACK))
-                .flatten()
-            {
-                None => Ended::Succeeded(value.write(succeeded, &lease)),
-                Some((lock, end)) => {
+            Ok(succeeded) if !S::COMMITS => Ended::Succeeded(value.write(succeeded, &lease)),
+            Ok(succeeded) => match lease.begin_commit(S::ROLLS_BACK) {
+                Ok(()) => Ended::Succeeded(value.write(succeeded, &lease)),
+                Err((lock, end)) => {
                     output = Err(self.report_stop(lock, end));
                     Ended::Stopped
                 }
@@ -282,7 +280,7 @@ impl Guard {
         let lease = self.lease().inner();
         let is_success = matches!(ended, Ended::Succeeded(_));
         let has_returned = !matches!(ended, Ended::Stopped);
-        let stored = match ended {
+        let mut stored = match ended {
             Ended::Succeeded(json) => store.store(lease, json).await,
             Ended::Failed => {
                 store.undo(lease).await;
@@ -298,26 +296,33 @@ impl Guard {
         }
         // Without a commit, the in-doubt marker stays until the nodes have confirmed the result.
         let deletes_marks = matches!(stored, Ok(Success::Committed)) && lease.has_requested_mark();
-        let (chosen, first) = match stored {
-            Ok(Success::ForNodes(result)) => (self.record(is_success, result), Ok(None)),
-            Ok(Success::Superseded(first)) => (self.record(true, None), Ok(Some(first.into()))),
-            Ok(Success::Committed | Success::Unconfirmed) => (self.record(true, None), Ok(None)),
-            Err(error) => (None, Err(error)),
-        };
+        let mut chosen = None;
+        match &mut stored {
+            Ok(_) if !is_success => self.record_failure(),
+            Ok(Success::ForNodes(result)) => chosen = self.record_success(result.take()),
+            Ok(_) => drop(self.record_success(None)),
+            Err(_) => {}
+        }
         self.release(deletes_marks).await;
-        match chosen {
-            Some(chosen) => Ok(chosen.await.ok()),
-            None => first,
+        match (stored?, chosen) {
+            (Success::Superseded(first), _) => Ok(Some(first.into())),
+            (_, Some(chosen)) => Ok(chosen.await.ok()),
+            (_, None) => Ok(None),
         }
     }
 
     /// Records in the lease what its release must store on the nodes, and reports the end of a job. With a `result`,
     /// returns a receiver that gets another run's result if the nodes keep that one instead.
-    fn record(&self, is_success: bool, result: Option<Content>) -> Option<Chosen> {
+    fn record_success(&self, result: Option<Content>) -> Option<Chosen> {
         let lease = self.lease().inner();
-        let chosen = is_success.then(|| lease.succeed(result));
+        let chosen = lease.succeed(result);
         jobs::call::ended(lease);
-        chosen.flatten()
+        chosen
+    }
+
+    /// Reports the end of a job whose release stores nothing.
+    fn record_failure(&self) {
+        jobs::call::ended(self.lease().inner());
     }
 
     /// Releases the lock and, with `deletes_marks`, deletes the key's in-doubt markers from the nodes. Dropping the

@@ -95,13 +95,17 @@ impl LeaseInner {
         }
     }
 
-    /// Tells the enclosing leases that a commit is starting. If one of them has ended and that must cancel the
-    /// function, abandons the commit and returns that lease and how it ended.
+    /// Tells the enclosing leases that a commit is starting.
     ///
-    /// Unless `rolls_back` is set, the result is always `None`. Work that cannot be rolled back must be recorded even
-    /// after a loss, because a retry would repeat it.
-    pub(crate) fn begin_commit(&self, rolls_back: bool) -> Option<(&Self, End)> {
-        self.nesting.outer.as_ref()?;
+    /// # Errors
+    ///
+    /// If an enclosing lease has ended and that must cancel the function, abandons the commit, and returns that lease
+    /// and how it ended. This needs `rolls_back`: work that cannot be rolled back must be recorded even after a loss,
+    /// because a retry would repeat it.
+    pub(crate) fn begin_commit(&self, rolls_back: bool) -> Result<(), (&Self, End)> {
+        if self.nesting.outer.is_none() {
+            return Ok(());
+        }
         self.protect_stacked();
         let function = self.stacked().last().unwrap_or(self);
         function.nesting.is_committing.store(true, SeqCst);
@@ -109,12 +113,16 @@ impl LeaseInner {
             lease.nesting.commits.fetch_add(1, SeqCst);
         }
         fence(SeqCst);
-        let mut around = self.chain().skip(1).filter(|_| rolls_back);
-        let stopped = around.find_map(|lock| Some((lock, self.stop_reason(lock)?)));
-        if stopped.is_some() {
-            function.end_commit();
+        if !rolls_back {
+            return Ok(());
         }
-        stopped
+        for lock in self.chain().skip(1) {
+            if let Some(end) = self.stop_reason(lock) {
+                function.end_commit();
+                return Err((lock, end));
+            }
+        }
+        Ok(())
     }
 
     /// Removes this function from the enclosing leases' counts of pending commits. Called when its lease is dropped or
