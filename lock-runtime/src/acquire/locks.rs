@@ -68,21 +68,8 @@ impl Acquisition for Locks<'_> {
         let acquirer = self.caller.acquirer;
         let options = self.caller.options;
         let is_first = std::mem::take(&mut self.is_first);
-        if is_first {
-            let others = &acquirer.quorum.other_processes;
-            watch.expects_contention = self.turns.iter().any(|turn| others.has_waiters(turn.key()));
-        }
-        let needs_proof = || is_last || self.turns.iter().any(Turn::has_overdue_caller);
-        let strategy = if watch.expects_contention && !needs_proof() {
-            Strategy::FirstNodeFirst
-        } else {
-            Strategy::AllAtOnce
-        };
-        let keys_in_parallel = is_first
-            && self.turns.len() > 1
-            && !watch.expects_contention
-            && !self.has_busy_key()
-            && !acquirer.quorum.is_overloaded(&options.first_key());
+        let strategy = self.choose_strategy(watch, is_first, is_last);
+        let keys_in_parallel = is_first && self.may_request_in_parallel(watch);
         *count = count.saturating_add(1);
         if is_last && self.turns.len() == 1 {
             let expects_busy = atomic::update(&acquirer.expect_busy, |calls| calls.checked_sub(1));
@@ -101,20 +88,67 @@ impl Acquisition for Locks<'_> {
         if !acquirer.quorum.lifecycle.accepts(options.origin) {
             return Err(LockError::shutting_down(&options.first_key()).into());
         }
-        let mut error = match grants {
-            Ok(grants) => return Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
+        match grants {
+            Ok(grants) => Ok(Attempted::Held(self.turns.drain(..).zip(grants).collect())),
             Err(NotAcquired::Done(record)) => {
                 self.share_done(&record, keys_in_parallel);
-                return Err(NotAcquired::Done(record));
+                Err(NotAcquired::Done(record))
             }
-            // These errors are specific to this request, so they are not shared with the queued callers.
-            Err(NotAcquired::Refused(
-                error @ (LockError::InvalidTick { .. }
-                | LockError::Unreadable { .. }
-                | LockError::NodesFull { .. }),
-            )) => return Err(error.into()),
-            Err(NotAcquired::Refused(error)) => error,
-        };
+            Err(NotAcquired::Refused(error)) => {
+                self.handle_failure(error, strategy, watch, is_last).await
+            }
+        }
+    }
+}
+
+impl<'a> Locks<'a> {
+    pub(super) fn new(caller: WaitingCaller<'a>, turns: PerKey<Turn>) -> Self {
+        Self {
+            caller,
+            turns,
+            is_first: true,
+            remaining: None,
+        }
+    }
+
+    /// Step 1. The first attempt also checks whether other processes are waiting.
+    fn choose_strategy(&self, watch: &mut ReleaseWatch, is_first: bool, is_last: bool) -> Strategy {
+        if is_first {
+            let others = &self.caller.acquirer.quorum.other_processes;
+            watch.expects_contention = self.turns.iter().any(|turn| others.has_waiters(turn.key()));
+        }
+        let needs_proof = || is_last || self.turns.iter().any(Turn::has_overdue_caller);
+        if watch.expects_contention && !needs_proof() {
+            Strategy::FirstNodeFirst
+        } else {
+            Strategy::AllAtOnce
+        }
+    }
+
+    /// Step 2. Only a first attempt may do so.
+    fn may_request_in_parallel(&self, watch: &ReleaseWatch) -> bool {
+        let quorum = &self.caller.acquirer.quorum;
+        self.turns.len() > 1
+            && !watch.expects_contention
+            && !self.has_busy_key()
+            && !quorum.is_overloaded(&self.caller.options.first_key())
+    }
+
+    /// Step 4. Returns an error if the call must end without another attempt.
+    async fn handle_failure(
+        &mut self,
+        mut error: LockError,
+        strategy: Strategy,
+        watch: &mut ReleaseWatch,
+        is_last: bool,
+    ) -> Result<Attempted<Grants>, NotAcquired> {
+        // These errors are specific to this request, so they are not shared with the queued callers.
+        if let LockError::InvalidTick { .. }
+        | LockError::Unreadable { .. }
+        | LockError::NodesFull { .. } = error
+        {
+            return Err(error.into());
+        }
         if error.is_busy() {
             self.note_busy(&error);
             Box::pin(self.look_up_holder(watch, &mut error, is_last)).await;
@@ -134,17 +168,6 @@ impl Acquisition for Locks<'_> {
             self.turns.clear();
         }
         Ok(Attempted::Failed(error))
-    }
-}
-
-impl<'a> Locks<'a> {
-    pub(super) fn new(caller: WaitingCaller<'a>, turns: PerKey<Turn>) -> Self {
-        Self {
-            caller,
-            turns,
-            is_first: true,
-            remaining: None,
-        }
     }
 
     /// Gives up turns in the local queue after a failed attempt, so that other callers can use those keys. If possible,
@@ -188,7 +211,7 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Acquires the locks. If one fails, the others are released.
+    /// Step 3. Acquires the locks. If one fails, the others are released.
     async fn acquire_all(
         &self,
         strategy: Strategy,
