@@ -36,7 +36,7 @@ impl Locks<'_> {
         let mut outcome = self.request_in_parallel(&mut grants).await;
         for delay in RETRY_DELAYS {
             match &outcome {
-                Err(NotAcquired::Refused(error)) if error.is_busy() && is_last => {
+                Err(NotAcquired::Error(error)) if error.is_busy() && is_last => {
                     self.note_busy(error);
                 }
                 _ => break,

@@ -76,7 +76,7 @@ impl WaitingCaller<'_> {
             }
             let until = Until::FirstAttempt;
             match (Self { until, ..self }).queue_and_retry(attempts).await {
-                Err(NotAcquired::Refused(error))
+                Err(NotAcquired::Error(error))
                     if self.until != Until::FirstAttempt
                         && (error.is_busy() || error.is_outage()) => {}
                 acquired => break (acquired?, slot),
@@ -110,14 +110,14 @@ impl WaitingCaller<'_> {
         let gate = shared.gate();
         let limit = options.database_timeout();
         let outer = shared.options.name;
-        let refused = pin!(
+        let shutdown = pin!(
             self.acquirer
                 .quorum
                 .lifecycle
                 .wait_until_closed(options.origin)
         );
         let waiting = pin!(gate.wait(has_lock));
-        let mut waiting = select(waiting, refused);
+        let mut waiting = select(waiting, shutdown);
         let mut stalled = Duration::ZERO;
         while stalled < limit {
             let before = gate.times_taken();

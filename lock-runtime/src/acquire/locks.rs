@@ -94,7 +94,7 @@ impl Acquisition for Locks<'_> {
                 self.share_done(&record, keys_in_parallel);
                 Err(NotAcquired::Done(record))
             }
-            Err(NotAcquired::Refused(error)) => {
+            Err(NotAcquired::Error(error)) => {
                 self.handle_failure(error, strategy, watch, is_last).await
             }
         }

@@ -87,7 +87,7 @@ impl WaitingCaller<'_> {
         let error = match outage.check_and_probe(quorum) {
             Some(error) => error,
             None => match attempt.await {
-                Err(NotAcquired::Refused(LockError::NoQuorum {
+                Err(NotAcquired::Error(LockError::NoQuorum {
                     key,
                     reason,
                     votes,
@@ -105,7 +105,7 @@ impl WaitingCaller<'_> {
                     }
                     error
                 }
-                Err(NotAcquired::Refused(
+                Err(NotAcquired::Error(
                     error @ (LockError::NodesFull { .. } | LockError::Overloaded { .. }),
                 )) => error,
                 answered => return answered,

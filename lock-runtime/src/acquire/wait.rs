@@ -78,11 +78,14 @@ async fn wait_before_retry(
     let time = pin!(sleep_until(
         caller.deadline().map_or(retry_at, |end| retry_at.min(end))
     ));
-    let refused = pin!(lifecycle.wait_until_closed(origin));
+    let shutdown = pin!(lifecycle.wait_until_closed(origin));
     let local = pin!(acquisition.local_change());
     let was_released = matches!(
         join(
-            select(select(pin!(watch.released()), local), select(time, refused)),
+            select(
+                select(pin!(watch.released()), local),
+                select(time, shutdown)
+            ),
             yield_now()
         )
         .await,
@@ -146,7 +149,7 @@ mod tests {
     async fn a_shutdown_during_an_attempt_ends_the_loop() {
         assert!(matches!(
             wait(|locks| locks.inner.quorum.stop()).await,
-            Err(NotAcquired::Refused(LockError::ShuttingDown { .. }))
+            Err(NotAcquired::Error(LockError::ShuttingDown { .. }))
         ));
     }
 

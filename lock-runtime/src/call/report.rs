@@ -220,7 +220,7 @@ pub(super) fn log_acquisition(
             return;
         }
         Err(NotAcquired::Done(_)) => return,
-        Err(NotAcquired::Refused(error)) => error,
+        Err(NotAcquired::Error(error)) => error,
     };
     tracing::debug!(name, %error, attempts, "lock not acquired");
     match error {

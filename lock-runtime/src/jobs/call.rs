@@ -123,10 +123,10 @@ fn report_to_outer_jobs(
     let Some(call) = call else { return };
     match acquired {
         Ok(lease) => call.run_under(lease.inner()),
-        Err(NotAcquired::Refused(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
+        Err(NotAcquired::Error(LockError::AlreadyDone { .. } | LockError::NotDue { .. })) => {
             call.finish();
         }
-        Err(NotAcquired::Refused(LockError::Busy { .. })) => {
+        Err(NotAcquired::Error(LockError::Busy { .. })) => {
             if let Some(left_out) = CALL_LINES.may_log(name, "busy inside") {
                 let outer = call.outer;
                 tracing::warn!(
@@ -189,14 +189,14 @@ impl Call<'_> {
             let until_next = clock.until(window.next);
             let may_wait = !wait_left().is_zero() && !self.manager.acquirer.is_unavailable;
             match &acquired {
-                Err(NotAcquired::Refused(LockError::Busy { .. })) if may_wait => {}
+                Err(NotAcquired::Error(LockError::Busy { .. })) if may_wait => {}
                 // Keep waiting through an outage only if the next window is about to open and follows without a gap.
                 // Otherwise, return `NoQuorum`.
-                Err(NotAcquired::Refused(LockError::NoQuorum { .. }))
+                Err(NotAcquired::Error(LockError::NoQuorum { .. }))
                     if may_wait
                         && until_next < EARLY_TIMER_TOLERANCE
                         && window.closes == window.next => {}
-                Err(NotAcquired::Done(_) | NotAcquired::Refused(LockError::NotDue { .. })) => {
+                Err(NotAcquired::Done(_) | NotAcquired::Error(LockError::NotDue { .. })) => {
                     let is_early =
                         until_next <= EARLY_TIMER_TOLERANCE.min(span(window.due, window.next) / 2);
                     if is_early && std::mem::take(&mut may_sleep) {

@@ -13,12 +13,12 @@ use crate::node::{Kept, Lookup};
 pub(crate) enum NotAcquired {
     /// The work is already done, as this last-run record or stored result proves.
     Done(Kept),
-    Refused(LockError),
+    Error(LockError),
 }
 
 impl From<LockError> for NotAcquired {
     fn from(error: LockError) -> Self {
-        Self::Refused(error)
+        Self::Error(error)
     }
 }
 
@@ -26,7 +26,7 @@ impl NotAcquired {
     /// Converts to an error, for a caller that cannot use the last-run record or stored result.
     pub(crate) fn into_error(self, key: &LockKey) -> LockError {
         match self {
-            Self::Refused(error) => error,
+            Self::Error(error) => error,
             Self::Done(Kept::Run(run)) => LockError::already_done(key, (&run).into()),
             Self::Done(Kept::Result(_)) => LockError::needs_remember(key),
         }

@@ -38,7 +38,7 @@ impl Missed {
         let quorum = &report.manager.quorum;
         let is_closed = matches!(
             report.acquired,
-            Err(NotAcquired::Refused(LockError::NotDue { .. }))
+            Err(NotAcquired::Error(LockError::NotDue { .. }))
         ) && quorum.wall_clock.now() >= window.closes;
         let before_due = window
             .due

@@ -365,7 +365,7 @@ impl Repeating {
                     lease.ended().await;
                     has_failed_run |= !lease.job_has_succeeded();
                 }
-                Err(NotAcquired::Refused(LockError::ShuttingDown { .. })) => continue,
+                Err(NotAcquired::Error(LockError::ShuttingDown { .. })) => continue,
                 Err(_) => {}
             }
             let attempts = self.attempts.load(Ordering::Relaxed);

@@ -149,7 +149,7 @@ impl Plan {
         self.announce(report, wake.as_ref());
         let has_skipped = matches!(
             report.acquired,
-            Err(NotAcquired::Refused(LockError::NotDue { .. }))
+            Err(NotAcquired::Error(LockError::NotDue { .. }))
         );
         // Do not reset the backoff after `NotDue`. A paused job returns that error too, so it does not show that the
         // outage has ended.
@@ -162,7 +162,7 @@ impl Plan {
     fn track_outage(&mut self, report: &JobReport, wake: Option<&Wake>) {
         // A call that did not get the lock says nothing about the database, so keep the previous state unless the job
         // is already done or its catch-up window has closed.
-        let is_undecided = matches!(report.acquired, Err(NotAcquired::Refused(_)))
+        let is_undecided = matches!(report.acquired, Err(NotAcquired::Error(_)))
             && !matches!(wake, Some(Wake::Due(_)));
         self.is_database_down =
             report.waits_for_database() || self.is_database_down && is_undecided;
@@ -214,8 +214,8 @@ impl Plan {
                 self.forget_failures();
                 Wake::Due(window.next)
             }
-            (Err(NotAcquired::Refused(error)), _) if error.is_busy() || is_running => Wake::Free,
-            (Err(NotAcquired::Refused(LockError::NotDue { .. })), Schedule::Cron(window))
+            (Err(NotAcquired::Error(error)), _) if error.is_busy() || is_running => Wake::Free,
+            (Err(NotAcquired::Error(LockError::NotDue { .. })), Schedule::Cron(window))
                 if clock.now() >= window.closes =>
             {
                 // If this replica failed, let the others go first at the next due time, because they can no longer take
@@ -226,7 +226,7 @@ impl Plan {
                     .map(|_| head_start(report, window.next));
                 Wake::Due(after(window.next, delay.unwrap_or_default()))
             }
-            (Err(NotAcquired::Refused(LockError::NotDue { due_in, .. })), _) => {
+            (Err(NotAcquired::Error(LockError::NotDue { due_in, .. })), _) => {
                 Wake::At(later(report.at, *due_in))
             }
             _ => return None,

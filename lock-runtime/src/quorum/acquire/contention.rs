@@ -136,7 +136,7 @@ fn tie_break_deadline(quorum: &Quorum, ttl: Duration) -> Instant {
 async fn lead(round: &Round, until: Instant) -> Decision {
     let lifecycle = &round.grant.quorum.lifecycle;
     for retry in 0..MAX_LEADER_RETRIES {
-        match round.decide().await {
+        match round.wait_for_decision().await {
             Decision::Split
                 if Instant::now() < until && lifecycle.accepts(round.request.origin) => {}
             decision => return decision,
@@ -144,7 +144,7 @@ async fn lead(round: &Round, until: Instant) -> Decision {
         sleep(backoff(retry)).await;
         round.ask(|_| true);
     }
-    round.decide().await
+    round.wait_for_decision().await
 }
 
 /// The highest-ranked free node, if enough nodes are free for a quorum.

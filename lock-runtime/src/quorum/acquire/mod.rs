@@ -40,7 +40,7 @@ impl Quorum {
             // 2. Send the request to all nodes.
             round.ask(|_| true);
             // 3. Count the votes.
-            let mut decision = round.decide().await;
+            let mut decision = round.wait_for_decision().await;
             if decision != Decision::Granted
                 && let Some(lookup) = request.lookup
             {
@@ -74,7 +74,7 @@ impl Quorum {
         }
         match self.run_round(request).await {
             // In a new deployment, the nodes abstain only until a client bootstraps them.
-            Err(NotAcquired::Refused(error))
+            Err(NotAcquired::Error(error))
                 if is_outage_with_abstentions(&error) && Box::pin(bootstrap(self)).await =>
             {
                 Box::pin(self.run_round(request)).await
@@ -106,7 +106,7 @@ impl Quorum {
                     acquired
                 };
                 match (acquired, pending_release.take()) {
-                    (Err(NotAcquired::Refused(error)), Some(release)) if error.is_busy() => release,
+                    (Err(NotAcquired::Error(error)), Some(release)) if error.is_busy() => release,
                     // The normal exit, for both success and failure.
                     (acquired, _) => return acquired,
                 }

@@ -84,8 +84,8 @@ impl Round {
     }
 
     /// Waits until the votes decide the round.
-    pub(in crate::quorum) async fn decide(&self) -> Decision {
-        let decision = self.count().await;
+    pub(in crate::quorum) async fn wait_for_decision(&self) -> Decision {
+        let decision = self.tally().await;
         match self.request.lookup {
             Some(lookup) if !matches!(decision, Decision::Granted | Decision::Done) => {
                 Box::pin(lookup.follow_up(self, decision)).await
@@ -95,7 +95,7 @@ impl Round {
     }
 
     /// Waits for enough replies, and counts them.
-    pub(in crate::quorum) async fn count(&self) -> Decision {
+    pub(in crate::quorum) async fn tally(&self) -> Decision {
         self.replies.wait_for_decision().await;
         self.exclude_rejecting_nodes();
         self.read(|replies| verdict(self.request.lookup, replies))
@@ -131,7 +131,7 @@ impl Round {
     /// Probes all nodes for the lock's owner, without changing anything.
     pub(in crate::quorum) async fn probe(&self) -> Decision {
         self.send(Action::ReadOwner, |_, _| true);
-        self.decide().await
+        self.wait_for_decision().await
     }
 
     pub(in crate::quorum) fn read<T>(&self, read: impl FnOnce(&[Reply]) -> T) -> T {
@@ -209,8 +209,8 @@ impl Round {
     /// lock, so the release waits for them in the background and skips those that also reject it. A node that times out
     /// is still sent a release.
     fn release_after_answers(self) {
-        let is_refusal = |answer: &_| matches!(answer, Ok(Answer::Done(_) | Answer::Held(_)));
-        if self.read(|replies| replies.iter().flatten().all(is_refusal)) {
+        let is_held_or_done = |answer: &_| matches!(answer, Ok(Answer::Done(_) | Answer::Held(_)));
+        if self.read(|replies| replies.iter().flatten().all(is_held_or_done)) {
             self.grant.owner.sent_to.seal();
             if self.read(|replies| replies.contains(&None)) {
                 return Arc::clone(&self.grant.quorum).runtime.spawn(async move {

@@ -103,7 +103,7 @@ impl Quorum {
 impl Slot {
     pub(in crate::quorum) fn finish_attempt(self, outcome: &Result<Grant, NotAcquired>) {
         let has_majority = match outcome {
-            Err(NotAcquired::Refused(error)) => !error.is_outage() || error.was_granted_late(),
+            Err(NotAcquired::Error(error)) => !error.is_outage() || error.was_granted_late(),
             Ok(_) | Err(NotAcquired::Done(_)) => true,
         };
         self.finish(has_majority);

@@ -46,7 +46,9 @@ impl Lookup {
     /// Repairs the nodes that rejected the request because of an outdated value, and returns the new decision.
     pub(in crate::quorum) async fn repair(self, round: &Round, decision: Decision) -> Decision {
         match self {
-            Self::Job(_) if job_round::clear_outdated(round).await => round.decide().await,
+            Self::Job(_) if job_round::clear_outdated(round).await => {
+                round.wait_for_decision().await
+            }
             Self::Job(_) | Self::Result(_) => decision,
         }
     }

@@ -106,9 +106,8 @@ impl Quorum {
         let mut attempts = 1..MAX_LOCK_ATTEMPTS;
         loop {
             match self.attempt(&request, Strategy::AllAtOnce).await {
-                Err(NotAcquired::Refused(error))
-                    if error.is_busy() && attempts.next().is_some() => {}
-                Err(NotAcquired::Refused(LockError::NoQuorum { votes, .. })) => {
+                Err(NotAcquired::Error(error)) if error.is_busy() && attempts.next().is_some() => {}
+                Err(NotAcquired::Error(LockError::NoQuorum { votes, .. })) => {
                     return Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes));
                 }
                 ended => return ended.map_err(|error| error.into_error(key)),

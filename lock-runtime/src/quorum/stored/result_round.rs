@@ -52,7 +52,7 @@ impl Quorum {
                 slot.finish_attempt(&outcome);
             }
             match (outcome, request.oversized_bytes()) {
-                (Err(NotAcquired::Refused(_)), Some(bytes)) => large = bytes,
+                (Err(NotAcquired::Error(_)), Some(bytes)) => large = bytes,
                 // Writing the result back needs a fencing token, so release the lock and retry with one.
                 (Ok(grant), _) if request.fence_count == 0 && grant.has_result() => {
                     request.fence_count = 1;
@@ -127,7 +127,7 @@ pub(super) async fn ask_to_settle(round: &Round, decision: Decision) -> Decision
         Some(Lookup::Result(ResultLookup::IgnoreResult)),
         |_, reply| matches!(reply, Some(Ok(Answer::Done(_) | Answer::Full))),
     );
-    round.count().await
+    round.tally().await
 }
 
 /// The prepare phase of Paxos: ensures that a majority has accepted the fencing token, and finds the latest result.
@@ -173,7 +173,7 @@ pub(super) async fn prepare(
         round.grant.fence = Some(proposal.moved_to(token));
         quorum.fences.learn(proposal.moved_to(token));
         round.begin_again(Lookup::Result(again));
-        let decision = round.count().await;
+        let decision = round.tally().await;
         if decision != Decision::Granted {
             return Err(round.not_acquired(decision));
         }

@@ -173,7 +173,7 @@ async fn a_node_gets_no_second_request_before_it_has_answered() {
     let round = Round::new(&quorum, &plain_lock(&"k".into())).expect("a token");
     round.ask(|_| true);
     {
-        let mut deciding = std::pin::pin!(round.decide());
+        let mut deciding = std::pin::pin!(round.wait_for_decision());
         let _ = futures_util::poll!(&mut deciding);
         nodes[0].answer(Answer::granted(0));
         nodes[1].answer(rival());
@@ -183,7 +183,7 @@ async fn a_node_gets_no_second_request_before_it_has_answered() {
         );
     }
     round.ask(|_| true);
-    let mut deciding = std::pin::pin!(round.decide());
+    let mut deciding = std::pin::pin!(round.wait_for_decision());
     let _ = futures_util::poll!(&mut deciding);
     let asked = nodes.each_ref().map(|node| node.asked());
     assert_eq!(

@@ -72,7 +72,7 @@ async fn a_result_that_arrives_after_a_full_node_and_a_failed_one_is_settled() {
     let mut replies: Vec<ReplyTo> = asked.map(|node| round.replies.reply_to(node)).collect();
     replies.remove(0).send(Err("it is down".into()));
     replies.remove(0).send(Ok(Answer::Full));
-    let mut deciding = pin!(round.decide());
+    let mut deciding = pin!(round.wait_for_decision());
     assert!(poll!(&mut deciding).is_pending());
     replies.remove(0).send(Ok(Answer::Done(result(1, HOUR))));
     assert_eq!(deciding.await, Decision::Granted);
@@ -107,7 +107,7 @@ async fn needs_release(loses_first_answer: bool) -> bool {
         round.replies.reply_to(0).send(Err("no answer".into()));
     }
     round.ask(|_| true);
-    assert_eq!(round.decide().await, Decision::Done);
+    assert_eq!(round.wait_for_decision().await, Decision::Done);
     round.grant.owner.sent_to.contains(0)
 }
 
