@@ -31,7 +31,7 @@ pub(crate) use health::{Health, LATENCY_NOISE};
 pub(crate) use lag::{Lag, ShardId};
 pub(crate) use memory::MemoryNode;
 pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
-pub(crate) use redis::commands::refusal::{Refusal, RefusalKind};
+pub(crate) use redis::commands::server_error::{ServerError, ServerErrorKind};
 /// The key naming rules. All kinds of node share them, so an in-memory test rejects the same keys as production.
 pub(crate) use redis::keys::{
     MAX_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
@@ -325,7 +325,7 @@ pub(crate) enum NodeError {
     /// An open connection broke. The server may have executed the request, and a new connection may work.
     Disconnected(Arc<str>),
     /// The server responded with an error.
-    Refused(Arc<Refusal>),
+    Server(Arc<ServerError>),
     /// The node restarted or was promoted, so its vote does not count until this much time has passed.
     Abstains(Duration),
 }
@@ -344,9 +344,9 @@ impl NodeError {
     }
 
     /// Returns the kind of error that the server responded with, or `None` for any other failure.
-    pub(crate) fn refusal(&self) -> Option<&RefusalKind> {
+    pub(crate) fn server_error(&self) -> Option<&ServerErrorKind> {
         match self {
-            Self::Refused(refusal) => Some(&refusal.kind),
+            Self::Server(error) => Some(&error.kind),
             Self::Failed(..) | Self::Disconnected(_) | Self::Abstains(_) => None,
         }
     }
@@ -355,7 +355,7 @@ impl NodeError {
     pub(crate) fn into_text(self) -> Arc<str> {
         match self {
             Self::Failed(_, reason) | Self::Disconnected(reason) => reason,
-            Self::Refused(refusal) => Arc::clone(&refusal.text),
+            Self::Server(error) => Arc::clone(&error.text),
             Self::Abstains(remaining) => format!("its vote counts in {remaining:.0?}").into(),
         }
     }
@@ -367,7 +367,7 @@ impl From<&NodeError> for Vote {
             NodeError::Failed(_, reason) | NodeError::Disconnected(reason) => {
                 Self::Failed(Arc::clone(reason))
             }
-            NodeError::Refused(refusal) => Self::Failed(Arc::clone(&refusal.text)),
+            NodeError::Server(error) => Self::Failed(Arc::clone(&error.text)),
             NodeError::Abstains(remaining) => Self::Abstains(*remaining),
         }
     }

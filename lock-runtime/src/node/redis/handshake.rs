@@ -23,7 +23,7 @@ use super::info::{Identity, SECTIONS, check_role, info_field, missing_for_restar
 use super::replicas::Replicas;
 use super::restart_guard::{FirstSeen, GuardRecords, RestartGuard};
 use super::server::Server;
-use crate::node::RefusalKind;
+use crate::node::ServerErrorKind;
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::health::RoundTrips;
 use crate::node::watch::Watches;
@@ -286,7 +286,7 @@ fn join_info(
             }
             return Ok(String::new());
         }
-        Err(error) if RefusalKind::read(&text(&error)) == RefusalKind::UnknownCommand => {
+        Err(error) if ServerErrorKind::read(&text(&error)) == ServerErrorKind::UnknownCommand => {
             String::new()
         }
         // Other errors may be transient. Fail the handshake, so that a restarted server cannot vote too early.
@@ -357,7 +357,7 @@ fn check_script_error(
         // This Cluster server cannot serve the key, but it checks commands and permissions before routing.
         Some("MOVED" | "ASK" | "CLUSTERDOWN" | "TRYAGAIN") => Ok(()),
         // The command is permitted, but not for this key. `check` reports the missing ACL rule.
-        _ if RefusalKind::read(&text(&error)) == RefusalKind::KeyNotPermitted => Ok(()),
+        _ if ServerErrorKind::read(&text(&error)) == ServerErrorKind::KeyNotPermitted => Ok(()),
         Some("ERR") => {
             let reason = without_password(text(&error), login);
             let reason =

@@ -65,7 +65,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connect_error::ConnectError;
 use super::{
     Action, Answer, Deadline, ForceReleaseRequest, Health, Holder, KeyState, Lag, Node,
-    NodeCommand, NodeError, Pending, RefusalKind, Relay, ReplyTo, Scan, ShardId, Survey,
+    NodeCommand, NodeError, Pending, Relay, ReplyTo, Scan, ServerErrorKind, ShardId, Survey,
     VotingState, WaiterId, Watched,
 };
 use crate::telemetry::{NodeState, watch};
@@ -187,9 +187,9 @@ async fn send_routed(
             Err(error) if route.follow(&error, deadline).await => {
                 // While a slot migrates, a request gets `TRYAGAIN` if only some of its keys exist. The waiters key
                 // rarely exists, so stop passing it in `KEYS`.
-                declares_waiters &= error.refusal() != Some(&RefusalKind::TryAgain);
+                declares_waiters &= error.server_error() != Some(&ServerErrorKind::TryAgain);
                 if let Action::Renew { ttl, until, .. } = request.action
-                    && error.refusal() == Some(&RefusalKind::TryAgain)
+                    && error.server_error() == Some(&ServerErrorKind::TryAgain)
                 {
                     // The slot is migrating and the server does not have both the lock and its fencing token, so renew
                     // just the lock. The next renewal stores the fencing token again.

@@ -20,7 +20,7 @@ use super::connection::{
     Address, Connection, Evidence, NOT_REDIS, NameLookup, RunningDriver, Timeouts, Transport,
     explain,
 };
-use crate::node::RefusalKind;
+use crate::node::ServerErrorKind;
 use crate::node::connect_error::{ConnectError, DownCause};
 
 /// How often the sentinels are polled while the primary is connected.
@@ -206,14 +206,14 @@ impl<'a> Sentinel<'a> {
                 return read(answers.get(logins..).unwrap_or_default());
             }
             Err(error) => (
-                RefusalKind::read(&super::connection::text(&error)),
+                ServerErrorKind::read(&super::connection::text(&error)),
                 explain(&error, evidence, login),
             ),
         };
         let cause = match error.cause {
             DownCause::Login | DownCause::NotPermitted => DownCause::SentinelLogin,
-            _ if kind == RefusalKind::UnknownGroup => DownCause::UnknownGroup,
-            _ if kind == RefusalKind::UnknownCommand => DownCause::NotSentinel,
+            _ if kind == ServerErrorKind::UnknownGroup => DownCause::UnknownGroup,
+            _ if kind == ServerErrorKind::UnknownCommand => DownCause::NotSentinel,
             cause => cause,
         };
         if error.cause == DownCause::Login {

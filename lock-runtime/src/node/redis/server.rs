@@ -24,7 +24,7 @@ use crate::node::health::{RoundTrips, SAMPLES};
 use crate::node::watch::Watches;
 use crate::node::{
     Action, Answer, Deadline, Failure, Kept, KeptRecord, KeptResult, LATENCY_NOISE, LockOwner,
-    Lookup, NodeCommand, NodeError, Record, Refusal, RefusalKind,
+    Lookup, NodeCommand, NodeError, Record, ServerError, ServerErrorKind,
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
@@ -99,21 +99,21 @@ impl Server {
 
     /// Adjusts how a rejected request is encoded, so that it can be resent. Returns `false` if no other encoding would
     /// help.
-    fn adapt(&self, request: &mut QueuedRequest, refusal: &RefusalKind) -> bool {
+    fn adapt(&self, request: &mut QueuedRequest, kind: &ServerErrorKind) -> bool {
         let has_waiters_key = request.declares_waiters
             && matches!(
                 request.request.action,
                 Action::Release { was_held: true, .. }
             );
-        match refusal {
+        match kind {
             // The script was not preloaded, or the script cache has been flushed.
-            RefusalKind::NoScript if !request.sends_source => request.sends_source = true,
-            RefusalKind::KeyNotPermitted if has_waiters_key => {
+            ServerErrorKind::NoScript if !request.sends_source => request.sends_source = true,
+            ServerErrorKind::KeyNotPermitted if has_waiters_key => {
                 self.may_declare_waiters.store(false, Ordering::Relaxed);
             }
             // In a Cluster, the lock may have moved to another server, so the request must be routed again.
-            RefusalKind::TryAgain if self.config.cluster_refresh.is_some() => return false,
-            RefusalKind::TryAgain | RefusalKind::CrossSlot if has_waiters_key => {
+            ServerErrorKind::TryAgain if self.config.cluster_refresh.is_some() => return false,
+            ServerErrorKind::TryAgain | ServerErrorKind::CrossSlot if has_waiters_key => {
                 request.declares_waiters = false;
             }
             _ => return false,
@@ -184,7 +184,7 @@ impl Server {
             Value::Nil | Value::Int(_) => answer,
             other => other
                 .extract_error()
-                .map_err(|error| self.handle_refusal(&error))?,
+                .map_err(|error| self.handle_server_error(&error))?,
         };
         let token = &request.owner.token;
         if request.is_renewal() && renewal_missed_lock(&answer, token) {
@@ -273,20 +273,20 @@ impl Server {
         Ok(Answer::Released { others_wait })
     }
 
-    fn handle_refusal(&self, error: &RedisError) -> NodeError {
+    fn handle_server_error(&self, error: &RedisError) -> NodeError {
         let text = text(error);
-        let kind = RefusalKind::read(&text);
+        let kind = ServerErrorKind::read(&text);
         match kind {
-            RefusalKind::ReadOnly => self.demoted.notify_one(),
-            RefusalKind::LoggedOut => self.logged_out.notify_one(),
+            ServerErrorKind::ReadOnly => self.demoted.notify_one(),
+            ServerErrorKind::LoggedOut => self.logged_out.notify_one(),
             _ => {}
         }
         let mut text = without_password(text, &self.login());
-        if kind == RefusalKind::KeyNotPermitted {
+        if kind == ServerErrorKind::KeyNotPermitted {
             let rules = super::keys::key_rules(&self.config.prefix);
             text = format!("{text} (the user's ACL needs {rules})").into();
         }
-        NodeError::Refused(Arc::new(Refusal { kind, text }))
+        NodeError::Server(Arc::new(ServerError { kind, text }))
     }
 
     /// Sends a command and waits for the response. The command is queued on the first poll.
@@ -294,7 +294,7 @@ impl Server {
         let answer = self.connection.send(command).await;
         let answer = answer.map_err(|error| connection_error(&error))?;
         let answer = answer.extract_error();
-        answer.map_err(|error| self.handle_refusal(&error))
+        answer.map_err(|error| self.handle_server_error(&error))
     }
 
     /// Sends a pipeline and returns one result per command.
@@ -304,7 +304,7 @@ impl Server {
     ) -> Result<Vec<Result<Value, NodeError>>, NodeError> {
         let answers = self.connection.send_all(commands).await;
         let answers = answers.map_err(|error| connection_error(&error))?;
-        let refused = |error| self.handle_refusal(&error);
+        let refused = |error| self.handle_server_error(&error);
         Ok(answers
             .into_iter()
             .map(|answer| answer.extract_error().map_err(refused))
@@ -423,8 +423,8 @@ impl ReadAnswer for Server {
         let answer = answer.and_then(|answer| self.read_answer(&request, answer));
         if let Err(error) = &answer
             && error
-                .refusal()
-                .is_some_and(|refusal| self.adapt(&mut request, refusal))
+                .server_error()
+                .is_some_and(|kind| self.adapt(&mut request, kind))
         {
             return self.queue(request, None);
         }
@@ -474,6 +474,6 @@ pub(super) fn record_metrics<T>(
         Err(NodeError::Failed(Failure::NotAsked, _) | NodeError::Abstains(_)) => {}
         Err(NodeError::Failed(failure, _)) => meter.failed(*failure),
         Err(NodeError::Disconnected(_)) => meter.failed(Failure::Unreachable),
-        Err(NodeError::Refused(_)) => meter.failed(Failure::Refused),
+        Err(NodeError::Server(_)) => meter.failed(Failure::Refused),
     }
 }

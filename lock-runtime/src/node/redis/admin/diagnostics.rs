@@ -16,7 +16,7 @@ use crate::node::redis::info::read_info;
 use crate::node::redis::keys;
 use crate::node::redis::keys::key_rule;
 use crate::node::redis::server::Server;
-use crate::node::{NodeError, RefusalKind};
+use crate::node::{NodeError, ServerErrorKind};
 
 /// The number of `PING`s used to measure the round-trip time.
 const PING_COUNT: usize = 5;
@@ -99,8 +99,8 @@ async fn has_jobs(server: &Server, lock: &str) -> Result<bool, NodeError> {
     }
     let answers = server.send_each(&pipeline).await?;
     let has_run = |answer: &Answer| match answer {
-        Err(NodeError::Refused(refusal)) => {
-            refusal.kind == RefusalKind::Other && refusal.text.starts_with("ERR")
+        Err(NodeError::Server(error)) => {
+            error.kind == ServerErrorKind::Other && error.text.starts_with("ERR")
         }
         _ => false,
     };
@@ -179,14 +179,14 @@ async fn try_commands(
     let mut all_missing = Vec::new();
     let mut refuses_writes = None;
     for ((name, key_rule), answer) in tried.into_iter().zip(server.send_each(&commands).await?) {
-        let Err(NodeError::Refused(refusal)) = answer else {
+        let Err(NodeError::Server(error)) = answer else {
             continue;
         };
-        match missing(&refusal.kind, name, key_rule) {
+        match missing(&error.kind, name, key_rule) {
             Some(missing) if all_missing.contains(&missing) => {}
             Some(missing) => all_missing.push(missing),
-            None if name == "set" && !is_redirect(&refusal.kind) => {
-                refuses_writes.get_or_insert_with(|| Arc::clone(&refusal.text));
+            None if name == "set" && !is_redirect(&error.kind) => {
+                refuses_writes.get_or_insert_with(|| Arc::clone(&error.text));
             }
             None => {}
         }
@@ -204,18 +204,18 @@ fn probe_key(prefix: &str, slot: Option<u16>) -> String {
 }
 
 /// Returns whether the error means that the key's slot has moved or is migrating.
-fn is_redirect(kind: &RefusalKind) -> bool {
+fn is_redirect(kind: &ServerErrorKind) -> bool {
     matches!(
         kind,
-        RefusalKind::Moved(_) | RefusalKind::Ask(_) | RefusalKind::TryAgain
+        ServerErrorKind::Moved(_) | ServerErrorKind::Ask(_) | ServerErrorKind::TryAgain
     )
 }
 
-fn missing(kind: &RefusalKind, command: &str, key_rule: Option<String>) -> Option<Missing> {
+fn missing(kind: &ServerErrorKind, command: &str, key_rule: Option<String>) -> Option<Missing> {
     let rule = match kind {
-        RefusalKind::UnknownCommand => return Some(Missing::Command(command.into())),
-        RefusalKind::CommandNotPermitted => None,
-        RefusalKind::KeyNotPermitted => key_rule,
+        ServerErrorKind::UnknownCommand => return Some(Missing::Command(command.into())),
+        ServerErrorKind::CommandNotPermitted => None,
+        ServerErrorKind::KeyNotPermitted => key_rule,
         _ => return None,
     };
     Some(Missing::Permission(
@@ -289,7 +289,7 @@ mod tests {
             ),
         ] {
             let found = missing(
-                &RefusalKind::read(reason),
+                &ServerErrorKind::read(reason),
                 "set",
                 Some("~shop:*".to_owned()),
             );

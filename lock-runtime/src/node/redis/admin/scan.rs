@@ -10,7 +10,7 @@ use crate::node::redis::connection::NOT_REDIS;
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
 use crate::node::scanned::Scanned;
-use crate::node::{Deadline, NodeError, RefusalKind, Scan};
+use crate::node::{Deadline, NodeError, Scan, ServerErrorKind};
 
 /// The `COUNT` passed to `SCAN`. A page of this many maximum-length keys fits within the response size limit.
 const PAGE_SIZE: usize = 500;
@@ -82,7 +82,7 @@ async fn page(
     command.arg(cursor).arg("MATCH").arg(pattern);
     match server.send(command.arg("COUNT").arg(PAGE_SIZE)).await {
         Ok(answer) => redis::from_redis_value(answer).map_err(|_| NOT_REDIS.into()),
-        Err(error) if error.refusal() == Some(&RefusalKind::CommandNotPermitted) => {
+        Err(error) if error.server_error() == Some(&ServerErrorKind::CommandNotPermitted) => {
             Err("its user may not list keys; log in as an operator whose ACL rule has +scan".into())
         }
         Err(error) => Err(error),

@@ -20,7 +20,7 @@ use crate::node::redis::keys;
 use crate::node::redis::keys::SLOTS;
 use crate::node::redis::managed_connection::ManagedConnection;
 use crate::node::redis::server::Server;
-use crate::node::{Deadline, NodeError, RefusalKind};
+use crate::node::{Deadline, NodeError, ServerErrorKind};
 use crate::util::time::Backoff;
 
 /// The number of consecutive redirects at which a request fails. A slot migration causes up to two, and more mean that
@@ -148,15 +148,15 @@ impl Route<'_> {
         error: &NodeError,
         deadline: Deadline,
     ) -> bool {
-        let (Some(kind), Servers::Cluster(cluster)) = (error.refusal(), self.servers) else {
+        let (Some(kind), Servers::Cluster(cluster)) = (error.server_error(), self.servers) else {
             return false;
         };
         // Retry, because a failover or slot migration may finish before the deadline.
-        let is_down = *kind == RefusalKind::ClusterDown;
+        let is_down = *kind == ServerErrorKind::ClusterDown;
         if is_down {
             cluster.refresh();
         }
-        if is_down || *kind == RefusalKind::TryAgain {
+        if is_down || *kind == ServerErrorKind::TryAgain {
             self.redirects = 0;
             return self.back_off(deadline).await;
         }

@@ -224,10 +224,10 @@ async fn a_request_fails_if_the_servers_redirect_in_a_circle() {
     let pair = Pair::new();
     pair.answers(0, &moved(&pair, 1));
     pair.answers(1, &moved(&pair, 0));
-    let Err(NodeError::Refused(refusal)) = acquire(&pair).await else {
+    let Err(NodeError::Server(error)) = acquire(&pair).await else {
         panic!("no server has the slot");
     };
-    assert!(refusal.text.starts_with("MOVED 1 "), "{refusal:?}");
+    assert!(error.text.starts_with("MOVED 1 "), "{error:?}");
     assert_eq!(pair.received(0).len() + pair.received(1).len(), 6);
 }
 
@@ -247,10 +247,10 @@ async fn a_request_for_keys_that_are_moving_is_repeated_until_its_deadline() {
 
     pair.answers(0, "-TRYAGAIN Multiple keys\r\n");
     let asked = Instant::now();
-    let Err(NodeError::Refused(refusal)) = acquire(&pair).await else {
+    let Err(NodeError::Server(error)) = acquire(&pair).await else {
         panic!("no server has the keys");
     };
-    assert_eq!(&*refusal.text, "TRYAGAIN Multiple keys");
+    assert_eq!(&*error.text, "TRYAGAIN Multiple keys");
     assert!(asked.elapsed() < Duration::from_secs(6));
 }
 

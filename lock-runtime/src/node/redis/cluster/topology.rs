@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use redis::Value;
 
-use crate::node::RefusalKind;
+use crate::node::ServerErrorKind;
 use crate::node::redis::connection::Address;
 use crate::node::redis::keys::SLOTS;
 
@@ -111,10 +111,10 @@ pub(super) enum Redirect {
 
 impl Redirect {
     /// Extracts the redirect, if any, from an error returned by the server at `asked`.
-    pub(super) fn read(error: &RefusalKind, asked: &Address) -> Option<Self> {
+    pub(super) fn read(error: &ServerErrorKind, asked: &Address) -> Option<Self> {
         let (kind, target): (fn(Address) -> Self, _) = match error {
-            RefusalKind::Moved(target) => (Self::Moved, target),
-            RefusalKind::Ask(target) => (Self::Ask, target),
+            ServerErrorKind::Moved(target) => (Self::Moved, target),
+            ServerErrorKind::Ask(target) => (Self::Ask, target),
             _ => return None,
         };
         let (host, port) = target.rsplit_once(':')?;
@@ -227,7 +227,7 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(
-                Redirect::read(&RefusalKind::read(words), &asked),
+                Redirect::read(&ServerErrorKind::read(words), &asked),
                 redirect,
                 "{words}"
             );

@@ -2,8 +2,8 @@
 
 pub(in crate::node) mod encoder;
 mod pairs;
-pub(in crate::node) mod refusal;
 pub(super) mod responses;
+pub(in crate::node) mod server_error;
 mod survey;
 mod watch;
 

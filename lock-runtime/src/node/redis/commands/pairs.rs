@@ -9,7 +9,7 @@ use super::Pair;
 use crate::node::redis::connection::{QueuedRequest, text};
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
-use crate::node::{Action, NodeCommand, RefusalKind};
+use crate::node::{Action, NodeCommand, ServerErrorKind};
 
 impl Server {
     pub(in crate::node::redis) fn pair_for(&self, queued: &QueuedRequest) -> Option<Pair> {
@@ -41,8 +41,8 @@ impl Server {
     /// Stops using `DELEX` or `DELIFEQ` if this response shows that the server does not accept it.
     pub(in crate::node::redis) fn check_native_release(&self, response: Value) {
         if let Err(error) = response.extract_error()
-            && let RefusalKind::UnknownCommand | RefusalKind::CommandNotPermitted =
-                RefusalKind::read(&text(&error))
+            && let ServerErrorKind::UnknownCommand | ServerErrorKind::CommandNotPermitted =
+                ServerErrorKind::read(&text(&error))
         {
             self.refuses_native_release.store(true, Relaxed);
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    pub(crate) kind: RefusalKind,
+pub(crate) struct ServerError {
+    pub(crate) kind: ServerErrorKind,
     /// The message for operators. Code should match on `kind`, because a message that contains the password is
     /// redacted.
     pub(crate) text: Arc<str>,
@@ -12,7 +12,7 @@ pub(crate) struct Refusal {
 
 /// The category of a server's error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RefusalKind {
+pub(crate) enum ServerErrorKind {
     /// The slot belongs to the server at this `host:port`.
     Moved(Arc<str>),
     /// The slot is migrating to the server at this `host:port`, and the responding server does not have the key.
@@ -36,7 +36,7 @@ pub(crate) enum RefusalKind {
     Other,
 }
 
-impl RefusalKind {
+impl ServerErrorKind {
     /// Classifies a server's error message, which must not have been redacted yet.
     pub(crate) fn read(error: &str) -> Self {
         let (code, detail) = error.split_once(' ').unwrap_or((error, ""));
@@ -65,7 +65,7 @@ impl RefusalKind {
 
 #[cfg(test)]
 mod tests {
-    use super::RefusalKind as Kind;
+    use super::ServerErrorKind as Kind;
 
     #[test]
     fn errors_of_servers_are_recognized() {
