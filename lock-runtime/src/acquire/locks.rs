@@ -23,7 +23,7 @@ use super::{Grants, WaitingCaller};
 use crate::error::{LockError, Vote};
 use crate::key::PerKey;
 use crate::local_queue::{NextTurn, Turn, handover};
-use crate::node::{Kept, Remaining};
+use crate::node::{Remaining, StoredValue};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Strategy, longest_attempt};
 use crate::util::atomic;
 
@@ -333,7 +333,7 @@ impl<'a> Locks<'a> {
     }
 
     /// Passes a last-run record or stored result on to the callers in the local queue.
-    fn share_done(&self, record: &Kept, keys_in_parallel: bool) {
+    fn share_done(&self, record: &StoredValue, keys_in_parallel: bool) {
         let WaitingCaller {
             acquirer, options, ..
         } = self.caller;

@@ -8,7 +8,7 @@ use crate::error::{LastRun, LockError};
 use crate::lease::inner_jobs::{InnerCall, InnerJobs};
 use crate::lease::{Lease, LeaseInner};
 use crate::manager::ManagerInner;
-use crate::node::{Kept, KeptRecord, RecordValidity};
+use crate::node::{RecordValidity, StoredRecord, StoredValue};
 use crate::options::LockOptions;
 use crate::quorum::CatchUpWindow;
 use crate::quorum::rules::validity::drift;
@@ -70,7 +70,7 @@ pub(crate) async fn acquire(
             }
             Ok(lease)
         }
-        Err(NotAcquired::Done(Kept::Run(last))) => {
+        Err(NotAcquired::Done(StoredValue::Run(last))) => {
             let elapsed = runtime.since(began);
             Err(call.skip_error(&last).with_elapsed(elapsed).into())
         }
@@ -244,7 +244,7 @@ impl Call<'_> {
     }
 
     /// Builds the error for a call that is skipped because of the last-run record `last`, normally `AlreadyDone`.
-    fn skip_error(&self, last: &KeptRecord) -> LockError {
+    fn skip_error(&self, last: &StoredRecord) -> LockError {
         if let Err(error) = mistakes::check_record(self.manager, &self.options, last) {
             return error;
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::error::{LastRun, LockError};
 use crate::lease::inner_jobs::InnerJobs;
 use crate::manager::ManagerInner;
-use crate::node::KeptRecord;
+use crate::node::StoredRecord;
 use crate::options::{LockOptions, check_unit};
 use crate::quorum::Schedule;
 use crate::telemetry::{CALL_LINES, SETTING_LINES};
@@ -48,7 +48,7 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
 pub(super) fn check_record(
     manager: &ManagerInner,
     options: &LockOptions,
-    record: &KeptRecord,
+    record: &StoredRecord,
 ) -> Result<(), LockError> {
     let Some(schedule) = options.schedule else {
         return Ok(());

@@ -22,7 +22,7 @@ use super::turns::TransactionSlot;
 use crate::error::NodeVote;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::Turn;
-use crate::node::{Content, KeptRecord};
+use crate::node::{Content, StoredRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
 use crate::quorum::{Grant, Marks, Quorum, RenewalRound, Tenure, wait_until};
@@ -325,7 +325,7 @@ impl LeaseInner {
     }
 
     /// Returns the job's last-run record, as read when the lock was acquired, or `None` after the release.
-    pub(crate) fn last_run(&self) -> Option<KeptRecord> {
+    pub(crate) fn last_run(&self) -> Option<StoredRecord> {
         self.state().grants.first()?.1.last_run().cloned()
     }
 

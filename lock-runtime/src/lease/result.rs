@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::lease::LeaseInner;
 use crate::local_queue::Turn;
-use crate::node::{Content, Kept, Kind};
+use crate::node::{Content, Kind, StoredValue};
 use crate::quorum::Grant;
 use crate::telemetry::{CALL_LINES, ResultOutcome, report};
 
@@ -52,7 +52,7 @@ impl FreshResult {
             log(name, outcome);
             let chosen = Arc::clone(&result.content);
             if let Some(turn) = turn {
-                turn.record_done(lookup, &Kept::Result(result));
+                turn.record_done(lookup, &StoredValue::Result(result));
             }
             if outcome == ResultOutcome::Superseded {
                 let _ = self.caller.send(chosen);

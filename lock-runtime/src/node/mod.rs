@@ -39,10 +39,10 @@ pub(crate) use redis::keys::{
 pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use stored::record::{
-    EARLY_DIVISOR, Job, KeptRecord, MAX_AHEAD, Order, Record, RecordValidity, TOKEN_LIMIT, latest,
+    EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };
-pub(crate) use stored::result::{Content, KeptResult, Kind, LookupLimit, ResultLookup};
-pub(crate) use stored::{Kept, KeptMark, Lookup};
+pub(crate) use stored::result::{Content, Kind, LookupLimit, ResultLookup, StoredNodeResult};
+pub(crate) use stored::{Lookup, StoredMark, StoredValue};
 pub(crate) use watch::Watch;
 
 /// The longest that calls wait for the first connections, counted from the start of the manager.
@@ -240,9 +240,9 @@ pub(crate) struct KeyState {
     /// The largest fencing token that was stored.
     pub(crate) fence: Option<u64>,
     /// The last successful run, if the lock is for a job.
-    pub(crate) record: Option<KeptRecord>,
-    pub(crate) result: Option<KeptResult>,
-    pub(crate) mark: Option<KeptMark>,
+    pub(crate) record: Option<StoredRecord>,
+    pub(crate) result: Option<StoredNodeResult>,
+    pub(crate) mark: Option<StoredMark>,
     /// Whether the last-run record or stored result exists but cannot be parsed.
     pub(crate) is_unreadable: bool,
     /// If the node abstains, the time left until its vote counts.

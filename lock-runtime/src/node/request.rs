@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::redis::commands::encoder::Packed;
-use super::{Deadline, Kept, LockOwner, Lookup, LookupLimit, NodeError, Token};
+use super::{Deadline, LockOwner, Lookup, LookupLimit, NodeError, StoredValue, Token};
 use crate::util::atomic;
 
 /// State shared by all requests with one owner token, from the attempt to acquire the lock until its release.
@@ -98,7 +98,7 @@ pub(crate) enum Action {
         /// Whether this repeats an earlier release that was not confirmed, or only repairs a node's last-run record.
         is_retry: bool,
         /// The last-run record or result to store along with the release.
-        record: Option<Kept>,
+        record: Option<StoredValue>,
     },
     /// Reads the lock's current owner.
     ReadOwner,
@@ -124,11 +124,11 @@ pub(crate) enum Answer {
         /// or if the request had neither a new token nor a lookup.
         stored: u64,
         /// The last-run record or stored result that the lookup found, if any.
-        record: Option<Kept>,
+        record: Option<StoredValue>,
     },
     Held(LockOwner),
     /// The lock was not taken, because this last-run record or stored result shows that the work is done.
-    Done(Kept),
+    Done(StoredValue),
     /// The lock was not taken, because the job's tick is this far ahead of the node's clock.
     Ahead(Duration),
     /// The lock was not taken, because the last-run record or stored result cannot be parsed.
@@ -153,7 +153,7 @@ pub(crate) enum Answer {
 
 impl Answer {
     /// Returns the last-run record or stored result in this response, if any.
-    pub(crate) fn kept(&self) -> Option<&Kept> {
+    pub(crate) fn stored_value(&self) -> Option<&StoredValue> {
         match self {
             Self::Granted { record, .. } => record.as_ref(),
             Self::Done(record) => Some(record),

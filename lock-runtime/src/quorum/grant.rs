@@ -16,7 +16,7 @@ use super::stored::Found;
 use super::{AcquireRequest, Quorum, Tenure};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Fence, Kept, KeptResult, Ownership};
+use crate::node::{Fence, Ownership, StoredNodeResult, StoredValue};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -136,9 +136,9 @@ impl Grant {
     }
 
     /// Sets the last-run record or result that the release will store on all nodes.
-    pub(super) fn store_on_release(&mut self, kept: Kept) {
+    pub(super) fn store_on_release(&mut self, value: StoredValue) {
         self.success = Some(Box::new(Success::new(
-            kept,
+            value,
             self.quorum.runtime.now(),
             None,
         )));
@@ -147,11 +147,11 @@ impl Grant {
     /// Releases the lock, and stores the holder's own result.
     pub(super) fn release_with_own_result(
         mut self,
-        result: KeptResult,
+        result: StoredNodeResult,
         resend_by: Instant,
     ) -> (Release, LateWait) {
         let success = Success::new(
-            Kept::Result(result),
+            StoredValue::Result(result),
             self.quorum.runtime.now(),
             Some(resend_by),
         );

@@ -6,13 +6,13 @@ use super::replies::{Reply, decide};
 use super::rules::votes::Decision;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Kept, Lookup};
+use crate::node::{Lookup, StoredValue};
 
 /// Why a caller did not get the lock.
 #[derive(Clone, Debug)]
 pub(crate) enum NotAcquired {
     /// The work is already done, as this last-run record or stored result proves.
-    Done(Kept),
+    Done(StoredValue),
     Error(LockError),
 }
 
@@ -27,8 +27,8 @@ impl NotAcquired {
     pub(crate) fn into_error(self, key: &LockKey) -> LockError {
         match self {
             Self::Error(error) => error,
-            Self::Done(Kept::Run(run)) => LockError::already_done(key, (&run).into()),
-            Self::Done(Kept::Result(_)) => LockError::needs_remember(key),
+            Self::Done(StoredValue::Run(run)) => LockError::already_done(key, (&run).into()),
+            Self::Done(StoredValue::Result(_)) => LockError::needs_remember(key),
         }
     }
 }

@@ -14,7 +14,7 @@ use super::results::History;
 use super::scenario::Scenario;
 use super::server::ServerRequest;
 use crate::lease::Lease;
-use crate::node::{Action, Kept, Token};
+use crate::node::{Action, StoredValue, Token};
 
 /// One line of the log.
 #[derive(Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl Recorder {
             // This release is not final: a node that refuses the result keeps the lock, and the holder may propose the
             // result again.
             Action::Release {
-                record: Some(Kept::Result(result)),
+                record: Some(StoredValue::Result(result)),
                 ..
             } if result.keeps_lock => {}
             Action::Release { .. } => attempt.is_released = true,

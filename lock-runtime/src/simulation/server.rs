@@ -13,8 +13,8 @@ use super::clock::Clock;
 use super::scenario::{Mutant, OWN_KEY_PREFIX, Scenario};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
-    Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, Kept, KeyState, MemoryNode, Node,
-    NodeCommand, NodeError, Ownership, Pending, ReplyTo, Token,
+    Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node,
+    NodeCommand, NodeError, Ownership, Pending, ReplyTo, StoredValue, Token,
 };
 
 #[derive(Clone, Debug)]
@@ -408,8 +408,12 @@ impl Server {
 
     /// Handles the record or result in a release: notes its delivery and applies any mutant. Returns the value to store
     /// now, if any.
-    fn receive_record(&mut self, request: &NodeCommand, mut record: Kept) -> Option<Kept> {
-        if let Kept::Result(result) = &mut record {
+    fn receive_record(
+        &mut self,
+        request: &NodeCommand,
+        mut record: StoredValue,
+    ) -> Option<StoredValue> {
+        if let StoredValue::Result(result) = &mut record {
             result.is_chosen |= self.scenario.has(Mutant::ResultsIgnoreTheFence);
             result.keeps_lock &=
                 !self.scenario.has(Mutant::RefusalsFreeTheLock) && !result.is_chosen;

@@ -11,7 +11,7 @@ use super::recorder::Entry;
 use super::scenario::{FAULTS_END, Mutant, Scenario};
 use super::server::{AnswerResult, Server, ServerAnswer, ServerRequest, ServerTime};
 use super::workload;
-use crate::node::Kept;
+use crate::node::StoredValue;
 use crate::node::{Action, Answer};
 use crate::telemetry::VANISHED;
 use crate::util::random;
@@ -171,18 +171,18 @@ impl World {
         }
         if let ServerRequest::Lock(request) = request
             && let Action::Release {
-                record: Some(Kept::Run(kept)),
+                record: Some(StoredValue::Run(last_run)),
                 ..
             } = &request.action
-            && kept.record.was_cleared()
+            && last_run.record.was_cleared()
         {
-            let fence = kept.record.order.token;
+            let fence = last_run.record.order.token;
             recorder.jobs.cleared(&request.owner.key, fence);
         }
         let votes = self.shared.scenario.incarnations[node][incarnation].votes_from <= now;
         if let ServerRequest::Lock(request) = request
             && let Action::Release {
-                record: Some(Kept::Result(result)),
+                record: Some(StoredValue::Result(result)),
                 is_retry,
                 was_held,
                 ..

@@ -28,7 +28,7 @@ use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
-use crate::node::{Content, Kept, Kind};
+use crate::node::{Content, Kind, StoredValue};
 use crate::options::{LockOptions, Storage};
 use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
@@ -149,7 +149,7 @@ pub enum NotRun {
 impl NotRun {
     pub(super) fn new(not_acquired: NotAcquired, options: &LockOptions) -> Self {
         match not_acquired {
-            NotAcquired::Done(Kept::Result(result)) => Self::Stored(result.content),
+            NotAcquired::Done(StoredValue::Result(result)) => Self::Stored(result.content),
             other => Self::Error(other.into_error(&options.first_key())),
         }
     }

@@ -17,7 +17,7 @@ use crate::jobs::log;
 use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current};
 use crate::manager::ManagerInner;
-use crate::node::KeptRecord;
+use crate::node::StoredRecord;
 use crate::options::LockOptions;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::util::mutex::Locked;
@@ -60,7 +60,7 @@ pub(crate) struct JobReport {
     pub(crate) options: LockOptions,
     pub(crate) at: Instant,
     /// On success, the lease, which later shows whether the run succeeded, and the previous run's last-run record.
-    pub(crate) acquired: Result<(Arc<LeaseInner>, Option<KeptRecord>), NotAcquired>,
+    pub(crate) acquired: Result<(Arc<LeaseInner>, Option<StoredRecord>), NotAcquired>,
     _run: Option<AwaitedRun>,
 }
 

@@ -15,7 +15,7 @@ use crate::jobs::log::{self, EndLine};
 use crate::jobs::rerun;
 use crate::lease::LeaseInner;
 use crate::manager::ManagerInner;
-use crate::node::{EARLY_DIVISOR, Kept};
+use crate::node::{EARLY_DIVISOR, StoredValue};
 use crate::options::LockOptions;
 use crate::quorum::{CatchUpWindow, NotAcquired, Schedule};
 use crate::util::fmt::Utc;
@@ -203,7 +203,7 @@ impl Plan {
                     Schedule::rest_of_period(every, last.as_ref()),
                 ))
             }
-            (Err(NotAcquired::Done(Kept::Run(last))), Schedule::Every(every)) => {
+            (Err(NotAcquired::Done(StoredValue::Run(last))), Schedule::Every(every)) => {
                 self.forget_failures();
                 Wake::At(later(
                     report.at,

@@ -16,9 +16,9 @@ use futures_util::future::BoxFuture;
 
 use super::watch::Watches;
 use super::{
-    Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, Kept, KeptMark, KeyState,
-    LockOwner, Lookup, MAX_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Position,
-    ReplyTo, ResultLookup, Scan, Survey, Token, VotingState, WaiterId, Watched,
+    Action, Answer, Deadline, ForceReleaseRequest, Holder, Job, KeyState, LockOwner, Lookup,
+    MAX_AHEAD, Node, NodeCommand, NodeError, Ownership, Pending, Position, ReplyTo, ResultLookup,
+    Scan, StoredMark, StoredValue, Survey, Token, VotingState, WaiterId, Watched,
 };
 use super::{Diagnosis, ServerFound};
 use crate::token::FORCED;
@@ -129,26 +129,28 @@ impl MemoryNode {
         state: &mut State,
         key: &Arc<str>,
         lookup: Option<Lookup>,
-    ) -> Result<ControlFlow<Answer, (Option<Kept>, u64)>, NodeError> {
+    ) -> Result<ControlFlow<Answer, (Option<StoredValue>, u64)>, NodeError> {
         Ok(ControlFlow::Continue(match &lookup {
             None => (None, 0),
             Some(Lookup::Result(mode)) => match state.result(key) {
                 Some(result)
                     if matches!(mode, ResultLookup::First { .. }) && !result.was_cleared() =>
                 {
-                    return Ok(ControlFlow::Break(Answer::Done(Kept::Result(result))));
+                    return Ok(ControlFlow::Break(Answer::Done(StoredValue::Result(
+                        result,
+                    ))));
                 }
-                Some(result) => (Some(Kept::Result(result.clone())), result.token),
+                Some(result) => (Some(StoredValue::Result(result.clone())), result.token),
                 None => (None, 0),
             },
             Some(Lookup::Job(job)) => match (self.tick_ahead_by(job), state.record(key)) {
                 (Some(ahead), _) => return Ok(ControlFlow::Break(Answer::Ahead(ahead))),
                 (None, Some(run)) if job.is_done(&run) => {
-                    return Ok(ControlFlow::Break(Answer::Done(Kept::Run(
+                    return Ok(ControlFlow::Break(Answer::Done(StoredValue::Run(
                         state.extend_record(key, run, job.retention)?,
                     ))));
                 }
-                (None, Some(run)) => (Some(Kept::Run(run.clone())), run.record.order.token),
+                (None, Some(run)) => (Some(StoredValue::Run(run.clone())), run.record.order.token),
                 (None, None) => (None, 0),
             },
         }))
@@ -216,7 +218,7 @@ impl MemoryNode {
                 ttl,
             } => state.store_mark(
                 key,
-                KeptMark {
+                StoredMark {
                     token,
                     ttl,
                     left: ttl,
@@ -234,8 +236,8 @@ impl MemoryNode {
                 ..
             } => {
                 let is_stored = match record {
-                    Some(Kept::Run(record)) => state.store_record(key, record)?,
-                    Some(Kept::Result(result)) => state.store_result(key, result)?,
+                    Some(StoredValue::Run(record)) => state.store_record(key, record)?,
+                    Some(StoredValue::Result(result)) => state.store_result(key, result)?,
                     None => true,
                 };
                 let was_forced = other
@@ -249,7 +251,7 @@ impl MemoryNode {
                         Answer::NotOurs
                     });
                 }
-                let result = record.as_ref().and_then(Kept::result);
+                let result = record.as_ref().and_then(StoredValue::result);
                 if is_ours && !is_stored && result.is_some_and(|result| result.keeps_lock) {
                     return Ok(Answer::NotOurs);
                 }

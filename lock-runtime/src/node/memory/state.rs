@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::is_tombstone_of;
 use crate::node::{
-    Answer, Fence, ForceReleaseRequest, Holder, KeptMark, KeptRecord, KeptResult, LockOwner,
-    NodeError, Ownership, Record,
+    Answer, Fence, ForceReleaseRequest, Holder, LockOwner, NodeError, Ownership, Record,
+    StoredMark, StoredNodeResult, StoredRecord,
 };
 use crate::token::FORCED;
 use crate::util::time;
@@ -20,8 +20,8 @@ pub(super) struct State {
     pub(super) locks: Expiring<LockOwner>,
     pub(super) fences: Expiring<u64>,
     pub(super) records: Expiring<Arc<Record>>,
-    pub(super) results: Expiring<KeptResult>,
-    pub(super) marks: Expiring<KeptMark>,
+    pub(super) results: Expiring<StoredNodeResult>,
+    pub(super) marks: Expiring<StoredMark>,
 }
 
 impl State {
@@ -64,9 +64,9 @@ impl State {
         Ok(before)
     }
 
-    pub(super) fn record(&self, key: &Arc<str>) -> Option<KeptRecord> {
+    pub(super) fn record(&self, key: &Arc<str>) -> Option<StoredRecord> {
         let (record, expires) = self.records.by_key.get(key)?;
-        Some(KeptRecord {
+        Some(StoredRecord {
             record: Arc::clone(record),
             left: expires.saturating_duration_since(time::now()),
         })
@@ -76,9 +76,9 @@ impl State {
     pub(super) fn extend_record(
         &mut self,
         key: &Arc<str>,
-        stored: KeptRecord,
+        stored: StoredRecord,
         ttl: Duration,
-    ) -> Result<KeptRecord, NodeError> {
+    ) -> Result<StoredRecord, NodeError> {
         let Some(longer) = stored.extended(ttl) else {
             return Ok(stored);
         };
@@ -90,9 +90,9 @@ impl State {
     pub(super) fn store_record(
         &mut self,
         key: &Arc<str>,
-        kept: &KeptRecord,
+        last_run: &StoredRecord,
     ) -> Result<bool, NodeError> {
-        let KeptRecord { record, left } = kept;
+        let StoredRecord { record, left } = last_run;
         match self.records.get(key) {
             Some(stored) if !record.replaces(stored) => Ok(stored == record),
             _ => {
@@ -102,9 +102,9 @@ impl State {
         }
     }
 
-    pub(super) fn result(&self, key: &Arc<str>) -> Option<KeptResult> {
+    pub(super) fn result(&self, key: &Arc<str>) -> Option<StoredNodeResult> {
         let (result, expires) = self.results.by_key.get(key)?;
-        Some(KeptResult {
+        Some(StoredNodeResult {
             left: expires.saturating_duration_since(time::now()),
             is_chosen: false,
             keeps_lock: false,
@@ -117,7 +117,7 @@ impl State {
     pub(super) fn store_result(
         &mut self,
         key: &Arc<str>,
-        result: &KeptResult,
+        result: &StoredNodeResult,
     ) -> Result<bool, NodeError> {
         let (token, left) = self
             .result(key)
@@ -131,21 +131,21 @@ impl State {
         Ok(true)
     }
 
-    pub(super) fn mark(&self, key: &Arc<str>) -> Option<KeptMark> {
+    pub(super) fn mark(&self, key: &Arc<str>) -> Option<StoredMark> {
         let (mark, expires) = self.marks.by_key.get(key)?;
         let left = expires.saturating_duration_since(time::now());
-        Some(KeptMark { left, ..*mark })
+        Some(StoredMark { left, ..*mark })
     }
 
     /// Executes [`Action::Mark`](crate::node::Action::Mark). `is_ours` says whether the caller owns the lock.
     pub(super) fn store_mark(
         &mut self,
         key: &Arc<str>,
-        mark: KeptMark,
+        mark: StoredMark,
         cleared: u64,
         is_ours: bool,
     ) -> Result<Answer, NodeError> {
-        let conflicts = |other: &KeptMark| other.token != mark.token && other.token >= cleared;
+        let conflicts = |other: &StoredMark| other.token != mark.token && other.token >= cleared;
         if let Some(other) = self.mark(key).filter(conflicts) {
             return Ok(Answer::Marked(other.age()));
         }

@@ -23,8 +23,8 @@ use super::server_ids::Registration;
 use crate::node::health::{RoundTrips, SAMPLES};
 use crate::node::watch::Watches;
 use crate::node::{
-    Action, Answer, Deadline, Failure, Kept, KeptRecord, KeptResult, LATENCY_NOISE, LockOwner,
-    Lookup, NodeCommand, NodeError, Record, ServerError, ServerErrorKind,
+    Action, Answer, Deadline, Failure, LATENCY_NOISE, LockOwner, Lookup, NodeCommand, NodeError,
+    Record, ServerError, ServerErrorKind, StoredNodeResult, StoredRecord, StoredValue,
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
@@ -364,14 +364,16 @@ fn read_lookup(
     lookup: Lookup,
     answer: &[Value],
 ) -> Result<Answer, NodeError> {
-    let kept = |text: &[u8], left: i64| {
+    let parse = |text: &[u8], left: i64| {
         let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
         Ok::<_, NodeError>(match lookup {
-            Lookup::Job(_) => Kept::Run(KeptRecord {
+            Lookup::Job(_) => StoredValue::Run(StoredRecord {
                 record: Arc::new(Record::read(text)?),
                 left,
             }),
-            Lookup::Result(_) => Kept::Result(KeptResult::read(text, left).ok_or(NOT_REDIS)?),
+            Lookup::Result(_) => {
+                StoredValue::Result(StoredNodeResult::read(text, left).ok_or(NOT_REDIS)?)
+            }
         })
     };
     match answer {
@@ -386,11 +388,11 @@ fn read_lookup(
             ) => Ok(Answer::Granted {
                 stored: stored.unsigned_abs(),
                 record: (!record.is_empty())
-                    .then(|| kept(record, *left))
+                    .then(|| parse(record, *left))
                     .transpose()?,
             }),
             (b"done", [Value::BulkString(record), Value::Int(left)]) => {
-                kept(record, *left).map(Answer::Done)
+                parse(record, *left).map(Answer::Done)
             }
             (b"held", [Value::BulkString(owner)]) => {
                 Ok(Answer::Held(LockOwner(owner.as_slice().into())))

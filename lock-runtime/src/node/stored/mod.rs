@@ -5,7 +5,7 @@ pub(super) mod result;
 
 use std::time::Duration;
 
-use super::{Job, KeptRecord, KeptResult, ResultLookup};
+use super::{Job, ResultLookup, StoredNodeResult, StoredRecord};
 
 /// What a node checks before it grants a lock, to find out whether the work is already done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,20 +16,20 @@ pub(crate) enum Lookup {
 
 /// The last-run record or result that a successful function stores next to its lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
-    Run(KeptRecord),
-    Result(KeptResult),
+pub(crate) enum StoredValue {
+    Run(StoredRecord),
+    Result(StoredNodeResult),
 }
 
-impl Kept {
-    pub(crate) fn run(&self) -> Option<&KeptRecord> {
+impl StoredValue {
+    pub(crate) fn run(&self) -> Option<&StoredRecord> {
         match self {
             Self::Run(run) => Some(run),
             Self::Result(_) => None,
         }
     }
 
-    pub(crate) fn result(&self) -> Option<&KeptResult> {
+    pub(crate) fn result(&self) -> Option<&StoredNodeResult> {
         match self {
             Self::Run(_) => None,
             Self::Result(result) => Some(result),
@@ -55,14 +55,14 @@ impl Kept {
 
 /// An in-doubt marker with its original and remaining TTL. A server stores `1 <token> <original TTL in milliseconds>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KeptMark {
+pub(crate) struct StoredMark {
     /// The fencing token of the call that wrote the marker.
     pub(crate) token: u64,
     pub(crate) ttl: Duration,
     pub(crate) left: Duration,
 }
 
-impl KeptMark {
+impl StoredMark {
     pub(crate) fn age(&self) -> Duration {
         self.ttl.saturating_sub(self.left)
     }

@@ -69,12 +69,12 @@ pub(crate) struct Record {
 
 /// A last-run record and its remaining TTL on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeptRecord {
+pub(crate) struct StoredRecord {
     pub(crate) record: Arc<Record>,
     pub(crate) left: Duration,
 }
 
-impl KeptRecord {
+impl StoredRecord {
     /// Wraps a newly created record, whose full TTL remains.
     pub(crate) fn new(record: Record) -> Self {
         Self {
@@ -119,26 +119,26 @@ impl KeptRecord {
 /// Merges the records of several nodes. Returns the fencing token with which the record was last cleared (0 if never),
 /// and the latest run since then.
 pub(crate) fn latest<'a>(
-    records: impl Iterator<Item = &'a KeptRecord> + Clone,
-) -> (u64, Option<&'a KeptRecord>) {
-    let cleared = records.clone().map(|kept| kept.record.order.cleared);
+    records: impl Iterator<Item = &'a StoredRecord> + Clone,
+) -> (u64, Option<&'a StoredRecord>) {
+    let cleared = records.clone().map(|stored| stored.record.order.cleared);
     let cleared = cleared.max().unwrap_or(0);
-    let runs = records.filter(|kept| kept.record.order.token > cleared);
-    let last = runs.max_by_key(|kept| (kept.record.order.tick, kept.record.order.token));
+    let runs = records.filter(|stored| stored.record.order.token > cleared);
+    let last = runs.max_by_key(|stored| (stored.record.order.tick, stored.record.order.token));
     (cleared, last)
 }
 
-impl From<&KeptRecord> for LastRun {
-    fn from(kept: &KeptRecord) -> Self {
+impl From<&StoredRecord> for LastRun {
+    fn from(stored: &StoredRecord) -> Self {
         let Record {
             every, next_due, ..
-        } = *kept.record;
+        } = *stored.record;
         let counts_for = every.saturating_sub(every / EARLY_DIVISOR);
         Self {
-            age: kept.since_success(),
-            owner: kept.record.owner.clone(),
-            tick: kept.record.order.tick,
-            due_in: (!every.is_zero()).then(|| kept.until(counts_for)),
+            age: stored.since_success(),
+            owner: stored.record.owner.clone(),
+            tick: stored.record.order.tick,
+            due_in: (!every.is_zero()).then(|| stored.until(counts_for)),
             next_due: UNIX_EPOCH
                 .checked_add(Duration::from_millis(next_due))
                 .filter(|_| next_due > 0),
@@ -170,16 +170,16 @@ pub(crate) enum RecordValidity {
 }
 
 impl Job {
-    pub(crate) fn is_done(&self, kept: &KeptRecord) -> bool {
+    pub(crate) fn is_done(&self, stored: &StoredRecord) -> bool {
         let is_valid = match self.validity {
             RecordValidity::Always => true,
             RecordValidity::For(time) => {
-                let until_begin = kept.left.saturating_sub(kept.record.after_begin);
-                kept.since_begin() < time && until_begin < time / 4
+                let until_begin = stored.left.saturating_sub(stored.record.after_begin);
+                stored.since_begin() < time && until_begin < time / 4
             }
             RecordValidity::Never => false,
         };
-        is_valid && !kept.record.was_cleared() && kept.record.order.tick >= self.tick
+        is_valid && !stored.record.was_cleared() && stored.record.order.tick >= self.tick
     }
 }
 

@@ -120,7 +120,7 @@ impl Release {
     pub(super) fn start(releasing: Releasing) -> Self {
         let quorum = Arc::clone(&releasing.quorum);
         let record = releasing.success.as_ref();
-        let weight = 1 + record.map_or(0, |success| success.kept.bytes() / 1024);
+        let weight = 1 + record.map_or(0, |success| success.value.bytes() / 1024);
         let waits = 1 + usize::from(releasing.is_own_result());
         let missing = releasing
             .released_by
@@ -383,7 +383,7 @@ impl Releasing {
             record: self
                 .success
                 .as_ref()
-                .and_then(|success| success.kept(now())),
+                .and_then(|success| success.value(now())),
         }
     }
 

@@ -60,7 +60,7 @@ struct Queue {
 impl Queue {
     fn push(&mut self, retry: Arc<Retry>) {
         match &retry.release.collector.releasing.success {
-            Some(success) if success.kept.result().is_some() => self.results.push_back(retry),
+            Some(success) if success.value.result().is_some() => self.results.push_back(retry),
             Some(_) => self.unlimited.push_back(retry),
             None => self.plain.push_back(retry),
         }

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::node::Kept;
+use crate::node::StoredValue;
 
 #[derive(Debug)]
 pub(in crate::quorum) struct Success {
     /// The record, with its TTL measured from `at`.
-    pub(super) kept: Kept,
+    pub(super) value: StoredValue,
     at: Instant,
     is_chosen: AtomicBool,
     /// Set only for the holder's own result, whose [late responses](crate::quorum::late) count. From this time on, its
@@ -17,9 +17,13 @@ pub(in crate::quorum) struct Success {
 }
 
 impl Success {
-    pub(in crate::quorum) fn new(kept: Kept, at: Instant, resend_by: Option<Instant>) -> Self {
+    pub(in crate::quorum) fn new(
+        value: StoredValue,
+        at: Instant,
+        resend_by: Option<Instant>,
+    ) -> Self {
         Self {
-            kept,
+            value,
             at,
             is_chosen: AtomicBool::new(false),
             resend_by,
@@ -30,13 +34,13 @@ impl Success {
     /// proposal, which nodes with a larger fencing token may have rejected.
     pub(super) fn mark_chosen(&self) -> bool {
         self.is_chosen.store(true, Ordering::Release);
-        self.kept.result().is_some_and(|result| !result.is_chosen)
+        self.value.result().is_some_and(|result| !result.is_chosen)
     }
 
     /// Returns the record with its TTL measured from `now`, or `None` for a last-run record that has expired.
-    pub(super) fn kept(&self, now: Instant) -> Option<Kept> {
-        let mut kept = self.kept.clone();
-        if let Kept::Result(result) = &mut kept {
+    pub(super) fn value(&self, now: Instant) -> Option<StoredValue> {
+        let mut value = self.value.clone();
+        if let StoredValue::Result(result) = &mut value {
             result.is_chosen |= self.is_chosen.load(Ordering::Acquire);
             result.keeps_lock &= !result.is_chosen;
             // Send even an expired result, because a release without it would be confirmed as if it had been stored.
@@ -44,10 +48,10 @@ impl Success {
                 .left
                 .saturating_sub(now.saturating_duration_since(self.at))
                 .max(Duration::from_millis(1));
-            return Some(kept);
+            return Some(value);
         }
-        let left = kept.left_mut();
+        let left = value.left_mut();
         *left = left.checked_sub(now.saturating_duration_since(self.at))?;
-        Some(kept)
+        Some(value)
     }
 }

@@ -12,14 +12,15 @@ use std::time::Duration;
 use super::{Found, records};
 use crate::error::LockError;
 use crate::node::{
-    Action, Answer, Job, Kept, KeptRecord, NodeCommand, Ownership, Record, RecordValidity, latest,
+    Action, Answer, Job, NodeCommand, Ownership, Record, RecordValidity, StoredRecord, StoredValue,
+    latest,
 };
 use crate::quorum::acquire::round::Round;
 use crate::quorum::replies::{Inbox, IsDecided, Reply};
 use crate::quorum::rules::done::{JobVote, is_done, is_outdated, last_cleared};
 
 /// Returns the latest last-run record if the replies prove that the job is done.
-pub(super) fn done(job: Job, replies: &[Reply]) -> Option<KeptRecord> {
+pub(super) fn done(job: Job, replies: &[Reply]) -> Option<StoredRecord> {
     let is_done = is_done(&job_votes(replies), job.validity == RecordValidity::Always);
     last_run(replies).1.filter(|_| is_done)
 }
@@ -51,7 +52,7 @@ pub(super) async fn clear_outdated(round: &Round) -> bool {
         keep: None,
         was_held: false,
         is_retry: true,
-        record: Some(Kept::Run(KeptRecord::new(Record::empty(
+        record: Some(StoredValue::Run(StoredRecord::new(Record::empty(
             last,
             Duration::ZERO,
         )))),
@@ -79,12 +80,12 @@ fn job_votes(replies: &[Reply]) -> impl Iterator<Item = JobVote> + Clone {
         Some(Ok(Answer::Granted { record, .. })) => JobVote::Granted {
             cleared: record
                 .as_ref()
-                .and_then(Kept::run)
-                .map_or(0, |kept| kept.record.order.cleared),
+                .and_then(StoredValue::run)
+                .map_or(0, |stored| stored.record.order.cleared),
         },
-        Some(Ok(Answer::Done(Kept::Run(kept)))) => JobVote::Done {
-            cleared: kept.record.order.cleared,
-            token: kept.record.order.token,
+        Some(Ok(Answer::Done(StoredValue::Run(stored)))) => JobVote::Done {
+            cleared: stored.record.order.cleared,
+            token: stored.record.order.token,
         },
         Some(Ok(Answer::Held(_))) => JobVote::Held,
         Some(_) => JobVote::Failed,
@@ -92,7 +93,7 @@ fn job_votes(replies: &[Reply]) -> impl Iterator<Item = JobVote> + Clone {
 }
 
 /// The fencing token of the last clearing, and the last run after it.
-fn last_run(replies: &[Reply]) -> (u64, Option<KeptRecord>) {
-    let (cleared, last) = latest(records(replies).filter_map(Kept::run));
+fn last_run(replies: &[Reply]) -> (u64, Option<StoredRecord>) {
+    let (cleared, last) = latest(records(replies).filter_map(StoredValue::run));
     (cleared, last.cloned())
 }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::record::Schedule;
 use crate::key::LockKey;
-use crate::node::{Kept, KeptRecord, LockOwner, latest};
+use crate::node::{LockOwner, StoredRecord, StoredValue, latest};
 use crate::quorum::{Grant, Quorum};
 use crate::util::mutex::Locked;
 
@@ -86,32 +86,32 @@ impl Quorum {
         let records = states.filter_map(|state| state.record.as_ref());
         let (cleared, _) = latest(records.clone());
         let left = job.retention.saturating_sub(self.runtime.since(run.ended));
-        let is_known = records.filter(|kept| job.is_done(kept)).count() >= self.majority();
+        let is_known = records.filter(|stored| job.is_done(stored)).count() >= self.majority();
         if is_known || cleared >= run.token || left.is_zero() {
             return true;
         }
-        let kept = |owner| {
+        let stored = |owner| {
             let record = run
                 .schedule
                 .record(None, Duration::ZERO, (cleared, run.token), owner);
-            KeptRecord {
+            StoredRecord {
                 record: Arc::new(record),
                 left,
             }
         };
-        self.send_record(key, kept).await
+        self.send_record(key, stored).await
     }
 
     /// Sends a record to all nodes, without the lock. Returns whether a majority has confirmed it.
     pub(super) async fn send_record(
         self: &Arc<Self>,
         key: &LockKey,
-        kept: impl FnOnce(LockOwner) -> KeptRecord,
+        stored: impl FnOnce(LockOwner) -> StoredRecord,
     ) -> bool {
         let Ok(mut grant) = Grant::without_nodes(self, key, RELEASE_TTL) else {
             return false;
         };
-        grant.store_on_release(Kept::Run(kept(grant.owner.token.owner())));
+        grant.store_on_release(StoredValue::Run(stored(grant.owner.token.owner())));
         grant.release().confirmed().await.is_ok()
     }
 }

@@ -3,7 +3,7 @@
 //! Each step only chooses between [`job_round`] and [`result_round`], which explain their part.
 
 use super::{job_round, result_round};
-use crate::node::{Answer, Kept, Lookup};
+use crate::node::{Answer, Lookup, StoredValue};
 use crate::quorum::NotAcquired;
 use crate::quorum::acquire::round::Round;
 use crate::quorum::replies::{Reply, count};
@@ -16,10 +16,10 @@ impl Lookup {
     }
 
     /// Returns the value that proves that the work is done, if the replies have one.
-    pub(in crate::quorum) fn done(self, replies: &[Reply]) -> Option<Kept> {
+    pub(in crate::quorum) fn done(self, replies: &[Reply]) -> Option<StoredValue> {
         match self {
-            Self::Job(job) => job_round::done(job, replies).map(Kept::Run),
-            Self::Result(lookup) => result_round::chosen(lookup, replies).map(Kept::Result),
+            Self::Job(job) => job_round::done(job, replies).map(StoredValue::Run),
+            Self::Result(lookup) => result_round::chosen(lookup, replies).map(StoredValue::Result),
         }
     }
 
@@ -62,7 +62,7 @@ impl Lookup {
     }
 }
 
-impl Kept {
+impl StoredValue {
     /// Whether a node that has returned this value keeps rejecting the lock. A result does not block the caller that
     /// writes it back.
     pub(in crate::quorum) fn blocks_lock(&self) -> bool {

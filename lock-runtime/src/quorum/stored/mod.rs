@@ -19,7 +19,7 @@ use super::replies::Reply;
 use super::{AcquireRequest, Grant, Quorum, Strategy};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Answer, Kept, KeptRecord, KeptResult, Lookup};
+use crate::node::{Answer, Lookup, StoredNodeResult, StoredRecord, StoredValue};
 
 use reserved_memory::Reservation;
 
@@ -30,10 +30,10 @@ pub(crate) enum Found {
     Job {
         /// The fencing token with which an operator last cleared the record, or 0.
         cleared: u64,
-        last_run: Option<KeptRecord>,
+        last_run: Option<StoredRecord>,
     },
     /// The latest result, which may be the placeholder for a cleared one.
-    Result(Box<KeptResult>),
+    Result(Box<StoredNodeResult>),
     /// There is no result, so the function may run.
     NoResult {
         /// The fencing token with which an operator cleared the result, or 0.
@@ -42,8 +42,12 @@ pub(crate) enum Found {
     },
 }
 
-fn records(replies: &[Reply]) -> impl Iterator<Item = &Kept> + Clone {
-    replies.iter().flatten().flatten().filter_map(Answer::kept)
+fn records(replies: &[Reply]) -> impl Iterator<Item = &StoredValue> + Clone {
+    replies
+        .iter()
+        .flatten()
+        .flatten()
+        .filter_map(Answer::stored_value)
 }
 
 impl Quorum {

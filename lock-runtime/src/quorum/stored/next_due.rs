@@ -23,19 +23,19 @@ impl Quorum {
                 .flatten()
                 .filter_map(|state| state.record.as_ref());
             let last = latest(records).1.cloned();
-            let Some(mut kept) =
+            let Some(mut stored) =
                 last.filter(|it| it.record.order.tick == tick && it.record.next_due > next_due)
             else {
                 return;
             };
             let mut record = Record {
                 next_due,
-                ..Record::clone(&kept.record)
+                ..Record::clone(&stored.record)
             };
             // Increase the token, because a node replaces a record only with one that sorts later.
             record.order.token += 1;
-            kept.record = Arc::new(record);
-            quorum.send_record(&key, |_| kept).await;
+            stored.record = Arc::new(record);
+            quorum.send_record(&key, |_| stored).await;
         });
     }
 }

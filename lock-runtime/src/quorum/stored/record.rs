@@ -19,7 +19,7 @@ use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{
-    EARLY_DIVISOR, Job, Kept, KeptRecord, LockOwner, Lookup, Order, Record, RecordValidity,
+    EARLY_DIVISOR, Job, LockOwner, Lookup, Order, Record, RecordValidity, StoredRecord, StoredValue,
 };
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
@@ -159,7 +159,7 @@ impl Schedule {
     }
 
     /// Returns the time from the start of a run to the end of its period. `last` is the previous run's record.
-    pub(crate) fn rest_of_period(every: Duration, last: Option<&KeptRecord>) -> Duration {
+    pub(crate) fn rest_of_period(every: Duration, last: Option<&StoredRecord>) -> Duration {
         let schedule = Self::Every(every);
         every
             .saturating_add(schedule.retention())
@@ -181,7 +181,7 @@ impl Schedule {
     }
 
     /// Returns the time from the start of the period until the record expires. `run` is the run's duration.
-    fn after_begin(self, last: Option<&KeptRecord>, run: Duration) -> Duration {
+    fn after_begin(self, last: Option<&StoredRecord>, run: Duration) -> Duration {
         let retention = self.retention().saturating_add(run);
         let (Self::Every(every), Some(last)) = (self, last) else {
             return retention;
@@ -197,7 +197,7 @@ impl Schedule {
     /// Builds the record of a successful run that took `run`. `last` is the previous record, as read when the run began.
     pub(super) fn record(
         self,
-        last: Option<&KeptRecord>,
+        last: Option<&StoredRecord>,
         run: Duration,
         (cleared, token): (u64, u64),
         owner: LockOwner,
@@ -229,7 +229,7 @@ impl Schedule {
 
 impl Grant {
     /// The job's last successful run at the time the lock was granted.
-    pub(crate) fn last_run(&self) -> Option<&KeptRecord> {
+    pub(crate) fn last_run(&self) -> Option<&StoredRecord> {
         match &self.found {
             Found::Job { last_run, .. } => last_run.as_ref(),
             _ => None,
@@ -246,13 +246,13 @@ impl Grant {
         let tokens = (cleared, self.last_fencing_token());
         let owner = self.owner.token.owner();
         let record = schedule.record(self.last_run(), run, tokens, owner);
-        self.store_on_release(Kept::Run(KeptRecord::new(record)));
+        self.store_on_release(StoredValue::Run(StoredRecord::new(record)));
     }
 
     /// Makes the release store an empty record, which clears the last run.
     fn clear(&mut self) {
         let replaced = self.last_run().map_or(Duration::ZERO, |run| run.left);
-        self.store_on_release(Kept::Run(KeptRecord::new(Record::empty(
+        self.store_on_release(StoredValue::Run(StoredRecord::new(Record::empty(
             self.last_fencing_token(),
             replaced,
         ))));

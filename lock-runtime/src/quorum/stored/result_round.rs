@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use super::{Found, records};
 use crate::error::LockError;
-use crate::node::{Answer, Kept, KeptResult, Lookup, LookupLimit, ResultLookup, TOKEN_LIMIT};
+use crate::node::{
+    Answer, Lookup, LookupLimit, ResultLookup, StoredNodeResult, StoredValue, TOKEN_LIMIT,
+};
 use crate::quorum::acquire::round::Round;
 use crate::quorum::fencing::MAX_FENCE_ROUNDS;
 use crate::quorum::replies::{Reply, count, stored_tokens};
@@ -98,14 +100,14 @@ impl Quorum {
 }
 
 /// Returns the result that a majority stores under the same fencing token, unless it was cleared or is being cleared.
-pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<KeptResult> {
-    let results = records(replies).filter_map(Kept::result);
-    let is_chosen = |result: &&KeptResult| {
+pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<StoredNodeResult> {
+    let results = records(replies).filter_map(StoredValue::result);
+    let is_chosen = |result: &&StoredNodeResult| {
         let same = results.clone().filter(|other| other.token == result.token);
         same.count() >= majority(replies.len())
     };
-    let chosen = KeptResult::latest(results.clone().filter(is_chosen))?;
-    (!chosen.was_cleared() && result_lookup != ResultLookup::Clear).then(|| KeptResult {
+    let chosen = StoredNodeResult::latest(results.clone().filter(is_chosen))?;
+    (!chosen.was_cleared() && result_lookup != ResultLookup::Clear).then(|| StoredNodeResult {
         is_chosen: true,
         ..chosen.clone()
     })
@@ -144,7 +146,7 @@ pub(super) async fn prepare(
     } else {
         ResultLookup::IgnoreResult
     };
-    let mut found: Option<KeptResult> = None;
+    let mut found: Option<StoredNodeResult> = None;
     for _ in 0..MAX_FENCE_ROUNDS {
         let stored = round.read(|replies| {
             found = last_result(found.as_ref(), replies, result_lookup);
@@ -194,7 +196,7 @@ fn may_resend_own_result(round: &Round, stored: &[u64]) -> bool {
 /// Whether some node has a result, and a majority would grant the lock for writing that result back.
 fn may_settle(replies: &[Reply]) -> bool {
     let has_result = count(replies, |answer| {
-        matches!(answer, Ok(Answer::Done(Kept::Result(_))))
+        matches!(answer, Ok(Answer::Done(StoredValue::Result(_))))
     }) > 0;
     let would_grant = |answer: &_| {
         matches!(
@@ -209,12 +211,14 @@ fn may_settle(replies: &[Reply]) -> bool {
 ///
 /// For [`ResultLookup::Clear`], it is given the longest TTL of all these results, because the clearing must outlive them.
 fn last_result(
-    earlier: Option<&KeptResult>,
+    earlier: Option<&StoredNodeResult>,
     replies: &[Reply],
     result_lookup: ResultLookup,
-) -> Option<KeptResult> {
-    let results = records(replies).filter_map(Kept::result).chain(earlier);
-    let mut last = KeptResult::latest(results.clone())?.clone();
+) -> Option<StoredNodeResult> {
+    let results = records(replies)
+        .filter_map(StoredValue::result)
+        .chain(earlier);
+    let mut last = StoredNodeResult::latest(results.clone())?.clone();
     if result_lookup == ResultLookup::Clear {
         last.left = results.map(|result| result.left).max()?;
     }

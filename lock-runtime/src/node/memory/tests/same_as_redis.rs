@@ -14,7 +14,9 @@ use super::*;
 use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::testing::ask_if_missing;
-use crate::node::{Content, Fence, KeptRecord, KeptResult, Kind, Order, Record, RecordValidity};
+use crate::node::{
+    Content, Fence, Kind, Order, Record, RecordValidity, StoredNodeResult, StoredRecord,
+};
 
 const KEY: &str = "k";
 
@@ -25,7 +27,7 @@ fn rounded(time: Duration) -> Duration {
     HOUR * u32::try_from((time + HOUR / 2).as_secs() / HOUR.as_secs()).expect("a short time")
 }
 
-fn round_ages(run: &mut KeptRecord) {
+fn round_ages(run: &mut StoredRecord) {
     let record = Arc::make_mut(&mut run.record);
     for time in [&mut record.after_begin, &mut record.after_success] {
         *time = rounded((*time).min(HOUR * 1000));
@@ -76,7 +78,7 @@ fn record() -> impl Strategy<Value = Record> {
     )
 }
 
-fn result() -> impl Strategy<Value = KeptResult> {
+fn result() -> impl Strategy<Value = StoredNodeResult> {
     let kind = select(&[Kind::Value, Kind::NoValue, Kind::Cleared]);
     let content = (kind, option::of("[0-9a-f]{64}"), vec(any::<u8>(), 0..4)).prop_map(
         |(kind, request, payload)| Content {
@@ -86,7 +88,7 @@ fn result() -> impl Strategy<Value = KeptResult> {
         },
     );
     (1..6_u64, content.prop_map(Arc::new), hours(), 0..3).prop_map(
-        |(token, content, left, mode)| KeptResult {
+        |(token, content, left, mode)| StoredNodeResult {
             token,
             content,
             left,
@@ -121,7 +123,10 @@ fn action() -> impl Strategy<Value = Action> {
         (hours(), option::of(fence())).prop_map(renew),
         fence().prop_map(Action::RaiseFence),
         option::of(hours()).prop_map(move |keep| release(keep, None)),
-        record().prop_map(move |record| release(None, Some(Kept::Run(KeptRecord::new(record))))),
+        record().prop_map(move |record| release(
+            None,
+            Some(StoredValue::Run(StoredRecord::new(record)))
+        )),
         Just(Action::ReadOwner),
         (1..4_u64, 0..4_u64, hours()).prop_map(|(token, cleared, ttl)| Action::Mark {
             token,
@@ -134,7 +139,7 @@ fn action() -> impl Strategy<Value = Action> {
             Some(fence),
             Some(Lookup::Result(mode))
         )),
-        result().prop_map(move |result| release(None, Some(Kept::Result(result)))),
+        result().prop_map(move |result| release(None, Some(StoredValue::Result(result)))),
     ]
 }
 
@@ -168,11 +173,12 @@ async fn step(
     let round = |time: &mut Duration| *time = rounded(*time);
     match &mut answer {
         Some(Ok(
-            Answer::Done(kept)
+            Answer::Done(stored)
             | Answer::Granted {
-                record: Some(kept), ..
+                record: Some(stored),
+                ..
             },
-        )) => round(kept.left_mut()),
+        )) => round(stored.left_mut()),
         Some(Ok(Answer::Ahead(time) | Answer::Marked(time))) => *time = Duration::ZERO,
         _ => {}
     }
@@ -181,9 +187,9 @@ async fn step(
         .await
         .expect("the node answers");
     if let Some(Ok(
-        Answer::Done(Kept::Run(run))
+        Answer::Done(StoredValue::Run(run))
         | Answer::Granted {
-            record: Some(Kept::Run(run)),
+            record: Some(StoredValue::Run(run)),
             ..
         },
     )) = &mut answer
@@ -195,13 +201,13 @@ async fn step(
         .holder
         .as_mut()
         .and_then(|holder| holder.remaining.as_mut());
-    let record = state.record.as_mut().map(|kept| &mut kept.left);
-    let result = state.result.as_mut().map(|kept| &mut kept.left);
+    let record = state.record.as_mut().map(|stored| &mut stored.left);
+    let result = state.result.as_mut().map(|stored| &mut stored.left);
     [
         lock,
         record,
         result,
-        state.mark.as_mut().map(|kept| &mut kept.left),
+        state.mark.as_mut().map(|stored| &mut stored.left),
     ]
     .into_iter()
     .flatten()

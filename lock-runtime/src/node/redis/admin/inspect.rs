@@ -9,7 +9,8 @@ use crate::node::redis::cluster::Servers;
 use crate::node::redis::connection::NOT_REDIS;
 use crate::node::redis::keys;
 use crate::node::{
-    Deadline, Holder, KeptMark, KeptRecord, KeptResult, KeyState, LockOwner, NodeError, Record,
+    Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredNodeResult,
+    StoredRecord,
 };
 
 /// Reads a lock's holder, and whether the server that stores the lock is excluded from voting.
@@ -54,14 +55,14 @@ pub(in crate::node::redis) async fn all(
     });
     let record = parse_stored(&ask(&keys::record(key)).await?, |text, left| {
         let record = Arc::new(Record::read(text).ok()?);
-        Some(KeptRecord { record, left })
+        Some(StoredRecord { record, left })
     });
-    let result = parse_stored(&ask(&keys::result(key)).await?, KeptResult::read);
+    let result = parse_stored(&ask(&keys::result(key)).await?, StoredNodeResult::read);
     let mark = parse_stored(&ask(&keys::mark(key)).await?, |text, left| {
-        Some(KeptMark::read(text, left))
+        Some(StoredMark::read(text, left))
     });
     Ok(KeyState {
-        mark: mark.map(|mark| mark.unwrap_or_else(|| KeptMark::read(b"", Duration::ZERO))),
+        mark: mark.map(|mark| mark.unwrap_or_else(|| StoredMark::read(b"", Duration::ZERO))),
         is_unreadable: record == Some(None) || result == Some(None),
         fence: fence.flatten(),
         record: record.flatten(),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::keys;
 use crate::node::{
-    Action, Fence, Kept, Lookup, MAX_AHEAD, NodeCommand, RecordValidity, ResultLookup,
+    Action, Fence, Lookup, MAX_AHEAD, NodeCommand, RecordValidity, ResultLookup, StoredValue,
 };
 use encoder::Packed;
 pub(super) use pairs::note_remaining;
@@ -264,7 +264,7 @@ fn release(
     request: &NodeCommand,
     keep: Option<Duration>,
     was_held: bool,
-    record: Option<&Kept>,
+    record: Option<&StoredValue>,
     form: Form,
 ) -> Packed {
     let key = &*request.owner.key;
@@ -289,15 +289,15 @@ fn release(
         }
         // Always send the script's source. Otherwise the first such release on a server would be resent after
         // `NOSCRIPT`, and another request could overtake it.
-        Some(Kept::Run(kept)) => {
+        Some(StoredValue::Run(stored)) => {
             command = call(&RELEASE_JOB, true, &[key, &keys::record(key)]);
             command
-                .arg(&*kept.record.text())
-                .arg(whole_millis(kept.left));
+                .arg(&*stored.record.text())
+                .arg(whole_millis(stored.left));
         }
         // This script is not preloaded, so its first use on a server is resent after `NOSCRIPT`. The lock stays held
         // until then.
-        Some(Kept::Result(result)) => {
+        Some(StoredValue::Result(result)) => {
             let keys = [key, &keys::fence(key), &keys::result(key)];
             command = call(&RELEASE_RESULT, form.sends_source, &keys);
             command.arg(&*result.text());

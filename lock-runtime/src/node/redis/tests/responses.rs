@@ -3,7 +3,7 @@
 use super::*;
 use crate::node::redis::commands::NATIVE_RELEASE;
 use crate::node::testing::ask_if_missing;
-use crate::node::{Content, Kept, KeptResult, Kind, Ownership};
+use crate::node::{Content, Kind, Ownership, StoredNodeResult, StoredValue};
 
 const TTL: Duration = Duration::from_secs(30);
 
@@ -29,7 +29,7 @@ fn release_with_result(owner: &Arc<Ownership>) -> Arc<NodeCommand> {
         keep: None,
         was_held: true,
         is_retry: false,
-        record: Some(Kept::Result(KeptResult {
+        record: Some(StoredValue::Result(StoredNodeResult {
             token: 1,
             content: Arc::new(content),
             left: TTL,

@@ -44,13 +44,13 @@ fn request() -> AcquireRequest {
     }
 }
 
-fn result(token: u64, left: Duration) -> Kept {
+fn result(token: u64, left: Duration) -> StoredValue {
     let content = Content {
         kind: Kind::Value,
         request_hash: None,
         payload: token.to_string().into_bytes().into(),
     };
-    Kept::Result(KeptResult {
+    StoredValue::Result(StoredNodeResult {
         token,
         content: Arc::new(content),
         left,
@@ -59,7 +59,7 @@ fn result(token: u64, left: Duration) -> Kept {
     })
 }
 
-async fn store(node: &Arc<dyn Node>, result: Kept) {
+async fn store(node: &Arc<dyn Node>, result: StoredValue) {
     let mut grant = Round::new(&quorum(&[node]), &request()).unwrap().grant;
     grant.store_on_release(result);
     grant.release().confirmed().await.unwrap();
@@ -123,7 +123,7 @@ async fn a_node_that_may_have_granted_an_earlier_request_gets_a_release() {
 
 /// Retries a result on two nodes that have lost its fencing token. One of them has another result under `other_token`.
 /// Returns the first proposal and the chosen result.
-async fn retry_next_to(other_token: fn(u64) -> u64) -> (KeptResult, KeptResult) {
+async fn retry_next_to(other_token: fn(u64) -> u64) -> (StoredNodeResult, StoredNodeResult) {
     let first = quorum(&[&node(), &node(), &unavailable()]);
     let grant = first
         .attempt(&request(), Strategy::AllAtOnce)
