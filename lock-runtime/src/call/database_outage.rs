@@ -11,7 +11,7 @@ use futures_util::future::{Either, select};
 
 use super::outcome::{NotRun, Outcome};
 use super::report::Wait;
-use super::{Guard, LeaseShare, acquire};
+use super::{Guard, LeaseShare, start};
 use crate::database::health::{PoolId, SLOW_FAILURE};
 use crate::database::limits::Limits;
 use crate::error::LockError;
@@ -163,7 +163,7 @@ impl Guard {
                 return Err(NotRun::Error(error));
             }
             retry.options.wait = wait_left();
-            let lease = self.span.around(pin!(acquire::lease(&retry, wait))).await;
+            let lease = self.span.around(pin!(start::lease(&retry, wait))).await;
             let lease = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
             self.lease = Some(lease.map_err(|error| match NotRun::new(error, &options) {
                 NotRun::Error(error) => {

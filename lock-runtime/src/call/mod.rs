@@ -1,13 +1,12 @@
 //! The steps of a call, shared by the attribute and the builder API. This file defines their order:
 //!
-//! 1. [Acquire](acquire) the lock. The nodes may instead report that the work is already done.
+//! 1. [Acquire](start) the lock. The nodes may instead report that the work is already done.
 //! 2. Check with the [`Outcome`] whether the work is already done. During a [database outage](database_outage), first
 //!    wait for the database without the lock.
 //! 3. Run the [body], in a separate [task] if necessary.
 //! 4. Save a successful result in the [`Store`].
 //! 5. [Report](report) how the call ended, and release the lock.
 
-mod acquire;
 mod body;
 mod builder;
 mod database_outage;
@@ -19,6 +18,7 @@ mod http;
 pub(crate) mod outcome;
 mod report;
 mod shared_keys;
+mod start;
 pub(crate) mod success;
 mod task;
 
@@ -129,7 +129,7 @@ impl Guard {
         let mut wait = report::Wait::default();
         let not_run = 'not_run: {
             {
-                let acquiring = pin!(acquire::lease(&self.request, &mut wait));
+                let acquiring = pin!(start::lease(&self.request, &mut wait));
                 let lease = self.span.around(acquiring).await;
                 match lease.and_then(|lease| Ok(LeaseShare::new(lease)?)) {
                     Ok(lease) => self.lease = Some(lease),

@@ -18,7 +18,7 @@ use super::nesting::Nesting;
 use super::no_return::NoReturn;
 use super::renewer::{Renewer, Ticket, renewal_delay};
 use super::result::{Chosen, FreshResult};
-use super::turns::TransactionSlot;
+use super::transaction_gate::TransactionSlot;
 use crate::error::NodeVote;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::Turn;

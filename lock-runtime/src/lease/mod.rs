@@ -10,7 +10,7 @@ mod overrun;
 mod pacing;
 mod renewer;
 mod result;
-mod turns;
+mod transaction_gate;
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) use inner::LeaseInner;
 pub(crate) use no_return::MarkTable;
 pub(crate) use renewer::Renewers;
 pub(crate) use result::Chosen;
-pub(crate) use turns::TransactionSlot;
+pub(crate) use transaction_gate::TransactionSlot;
 
 /// A held lock, or several locks that were acquired together.
 ///

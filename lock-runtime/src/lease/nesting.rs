@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, fence};
 use std::sync::{Arc, OnceLock};
 
-use super::turns::TransactionGate;
+use super::transaction_gate::TransactionGate;
 use super::{LeaseInner, current};
 use crate::options::{Body, OnLost};
 use crate::quorum::expiry::End;

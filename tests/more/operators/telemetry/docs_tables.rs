@@ -243,7 +243,8 @@ fn events_in(source: &str) -> Vec<EventRow> {
         for (at, call) in source.match_indices(&format!("tracing::{level}!(")) {
             let arguments = arguments(&source[at + call.len()..]);
             let (message, fields) = arguments.split_last().expect("an event has a message");
-            let fields = fields.iter().map(|field| {
+            let fields = fields.iter().filter(|field| !field.starts_with("target:"));
+            let fields = fields.map(|field| {
                 let name = field.split('=').next().unwrap_or(field);
                 name.trim().trim_start_matches(['%', '?']).to_owned()
             });

@@ -54,7 +54,7 @@ impl Enclosed {
 impl WaitingCaller<'_> {
     /// Acquires the call's locks and the transaction slot. The slot is returned with the grants, unless the lease of a
     /// later attribute on the same function keeps it.
-    pub(super) async fn in_turn(
+    pub(super) async fn with_transaction_slot(
         mut self,
         enclosed: Enclosed,
         attempts: &mut u32,
@@ -133,7 +133,9 @@ impl WaitingCaller<'_> {
             {
                 let name = options.name;
                 let fix = ADVICE;
+                // Users filter by target, so it does not follow the name of this module.
                 tracing::warn!(
+                    target: "lock_runtime::acquire::in_turn",
                     name,
                     outer,
                     fix,
