@@ -175,7 +175,7 @@ async fn responses_by_node<T: Send + 'static>(
     work: impl Future<Output = Vec<Result<T, NodeError>>> + Send + 'static,
 ) -> Vec<(Arc<str>, Result<T, NodeError>)> {
     let responses = quorum.runtime.run_to_end(work).await.unwrap_or_default();
-    let stopped = || Err(STOPPED.into());
+    let stopped = || Err(NodeError::unusable(STOPPED));
     let responses = responses.into_iter().chain(std::iter::repeat_with(stopped));
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     names.zip(responses).collect()

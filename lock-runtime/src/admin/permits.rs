@@ -24,7 +24,7 @@ pub(super) async fn add(quorum: &Quorum, lock: &mut Inspection, failed: &mut [Op
     let deadline = quorum.long_deadline();
     let surveys = quorum.ask_all(deadline, |node, position| {
         match &lock.nodes[position].error {
-            Some(error) => failed_response(Arc::clone(error).into()),
+            Some(error) => failed_response(NodeError::unusable(Arc::clone(error))),
             None => skip_if_failed(failed[position].as_ref(), || {
                 node.survey(Arc::clone(&keys), false, deadline)
             }),

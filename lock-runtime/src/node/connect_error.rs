@@ -97,7 +97,7 @@ impl<T: Into<Arc<str>>> From<T> for ConnectError {
 impl From<ConnectError> for NodeError {
     fn from(error: ConnectError) -> Self {
         if error.cause.is_wrong_server() {
-            error.reason.into()
+            NodeError::unusable(error.reason)
         } else {
             Self::unreachable(error.reason)
         }

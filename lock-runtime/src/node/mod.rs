@@ -118,7 +118,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         _tracks: bool,
         _: Deadline,
     ) -> Pending<Survey> {
-        Box::pin(ready(Err("it has no permits".into())))
+        Box::pin(ready(Err(NodeError::unusable("it has no permits"))))
     }
 
     /// Succeeds if the node responds and its vote counts. For a Cluster, this must hold for a majority of the slots.
@@ -149,7 +149,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         _ttl: Duration,
         _: Deadline,
     ) -> Pending<()> {
-        Box::pin(ready(Err("it stores only locks".into())))
+        Box::pin(ready(Err(NodeError::unusable("it stores only locks"))))
     }
 
     /// Replaces the lock's owner with a tombstone, even if the node abstains. Returns the previous holder, if any. The
@@ -163,7 +163,7 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         self: Arc<Self>,
         _: Arc<Scan>,
     ) -> BoxFuture<'static, Result<BTreeSet<String>, NodeError>> {
-        Box::pin(ready(Err("it cannot list its keys".into())))
+        Box::pin(ready(Err(NodeError::unusable("it cannot list its keys"))))
     }
 
     /// Collects diagnostic information about each of the node's servers.
@@ -339,6 +339,11 @@ impl NodeError {
         Self::Failed(Failure::Silent, reason.into())
     }
 
+    /// The node cannot serve the request, or its response is of no use. The metrics label this `refused`.
+    pub(crate) fn unusable(reason: impl Into<Arc<str>>) -> Self {
+        Self::Failed(Failure::Refused, reason.into())
+    }
+
     pub(crate) fn not_asked(reason: impl Into<Arc<str>>) -> Self {
         Self::Failed(Failure::NotAsked, reason.into())
     }
@@ -370,12 +375,6 @@ impl From<&NodeError> for Vote {
             NodeError::Server(error) => Self::Failed(Arc::clone(&error.text)),
             NodeError::Abstains(remaining) => Self::Abstains(*remaining),
         }
-    }
-}
-
-impl<T: Into<Arc<str>>> From<T> for NodeError {
-    fn from(reason: T) -> Self {
-        Self::Failed(Failure::Refused, reason.into())
     }
 }
 

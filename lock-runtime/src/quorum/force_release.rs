@@ -124,10 +124,11 @@ fn combine_responses(
         both()
             .zip(tombstones)
             .map(|((first, second), tombstone)| match (survivor, tombstone) {
-                (Some(survivor), Some(tombstone)) if survivor != tombstone => Err(
-                    "another client had the lock there, and its release lets the holder renew"
-                        .into(),
-                ),
+                (Some(survivor), Some(tombstone)) if survivor != tombstone => {
+                    Err(NodeError::unusable(
+                        "another client had the lock there, and its release lets the holder renew",
+                    ))
+                }
                 _ => taken(first, second, longest),
             });
     results.collect()

@@ -67,7 +67,7 @@ impl SimulatedNode {
             let result = self.shared.network().connect(self.client, self.node, now);
             match result {
                 ConnectResult::Connected { incarnation } => return Ok(incarnation),
-                ConnectResult::Refused => return Err("connection refused".into()),
+                ConnectResult::Refused => return Err(NodeError::unusable("connection refused")),
                 ConnectResult::Pending(until) => sleep_until(self.clock.at(until)).await,
             }
         }
@@ -112,7 +112,7 @@ impl SimulatedNode {
         self.shared
             .network()
             .send(self.client, self.node, now, request, reply);
-        let ended = |_| Err("the simulation has ended".into());
+        let ended = |_| Err(NodeError::unusable("the simulation has ended"));
         answer.await.unwrap_or_else(ended)
     }
 
@@ -337,7 +337,7 @@ impl Node for SimulatedNode {
         Box::pin(async move {
             let incarnation = self.connect().await?;
             if *expected != *incarnation.to_string() {
-                return Err("it has restarted since".into());
+                return Err(NodeError::unusable("it has restarted since"));
             }
             self.ask(ServerRequest::GrantVote).await?;
             self.vote_granted(incarnation);

@@ -356,7 +356,7 @@ impl Server {
             return Some(Ok(Answer::Released { others_wait: false }));
         }
         let is_refused = was_held && !is_retry && request.owner.key.starts_with(OWN_KEY_PREFIX);
-        is_refused.then(|| Err("the script is not known".into()))
+        is_refused.then(|| Err(NodeError::unusable("the script is not known")))
     }
 
     /// Stores or deletes an in-doubt marker, which leaves the lock unchanged.

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::manager::{LockManager, ManagerInner};
 use crate::node::{
     Action, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
-    Ownership, Pending, ReplyTo, VotingState, WaiterId, Watched,
+    NodeError, Ownership, Pending, ReplyTo, VotingState, WaiterId, Watched,
 };
 use crate::quorum::{Fences, Quorum};
 use crate::runtime::Runtime;
@@ -65,7 +65,7 @@ impl Node for Connection {
         if self.is_broken.load(SeqCst) {
             let is_deletion = matches!(request.action, Action::Unmark(_));
             self.failed_deletions.fetch_add(is_deletion.into(), SeqCst);
-            return reply.send(Err("the link is broken".into()));
+            return reply.send(Err(NodeError::unusable("the link is broken")));
         }
         if !(self.is_late)(&request.action) {
             return self.node.send(request, reply);

@@ -65,7 +65,7 @@ impl MemoryNode {
 
     fn state(&self) -> Result<MutexGuard<'_, State>, NodeError> {
         if !self.is_available.load(Ordering::Relaxed) {
-            return Err(UNAVAILABLE.into());
+            return Err(NodeError::unusable(UNAVAILABLE));
         }
         let mut state = self.state.locked();
         let now = time::now();
@@ -211,7 +211,7 @@ impl MemoryNode {
             Action::RaiseFence(fence) if is_ours => {
                 state.store_fence(key, Some(fence)).map(Answer::granted)
             }
-            Action::RaiseFence(_) => Err("the lock is not ours there".into()),
+            Action::RaiseFence(_) => Err(NodeError::unusable("the lock is not ours there")),
             &Action::Mark {
                 token,
                 cleared,

@@ -205,7 +205,7 @@ impl<V> Expiring<V> {
     pub(super) fn set(&mut self, key: &Arc<str>, value: V, ttl: Duration) -> Result<(), NodeError> {
         let expires = time::now()
             .checked_add(ttl)
-            .ok_or_else(|| NodeError::from("TTL out of range"))?;
+            .ok_or_else(|| NodeError::unusable("TTL out of range"))?;
         self.remove(key);
         self.by_expiry.insert((expires, Arc::clone(key)));
         self.by_key.insert(Arc::clone(key), (value, expires));

@@ -74,7 +74,7 @@ use admin::inspect::holder;
 use admin::{diagnostics, inspect, scan};
 use cluster::{Cluster, Servers, Shard};
 use commands::{FORCE_RELEASE, whole_millis};
-use connection::{NOT_REDIS, QueuedRequest};
+use connection::{QueuedRequest, not_redis};
 use keys::SLOTS;
 use managed_connection::ManagedConnection;
 use server::{Server, record_metrics};
@@ -353,7 +353,7 @@ impl Node for RedisNode {
             if let Servers::Cluster(cluster) = &self.servers {
                 cluster.refresh();
             }
-            Err(last_error.unwrap_or_else(|| "too few slots have a server".into()))
+            Err(last_error.unwrap_or_else(|| NodeError::unusable("too few slots have a server")))
         })
     }
 
@@ -420,9 +420,9 @@ impl Node for RedisNode {
             match answers.pop().transpose()? {
                 Some(Value::Array(answer)) => match &*answer {
                     [owner, remaining] => holder(owner, remaining),
-                    _ => Err(NOT_REDIS.into()),
+                    _ => Err(not_redis()),
                 },
-                _ => Err(NOT_REDIS.into()),
+                _ => Err(not_redis()),
             }
         })
     }

@@ -89,7 +89,7 @@ impl Replicas {
                 confirmed
             }
         };
-        self.check(confirmed?)
+        self.check(confirmed.map_err(NodeError::unusable)?)
     }
 
     /// Fails if too few replicas confirmed the latest `WAIT`, provided that it is recent.
@@ -113,7 +113,7 @@ impl Replicas {
             return Ok(());
         }
         let reason = format!("{confirmed} of {needed} required replicas confirmed it");
-        Err(reason.into())
+        Err(NodeError::unusable(reason))
     }
 
     fn last(&self) -> MutexGuard<'_, LastWait> {
@@ -163,7 +163,7 @@ mod tests {
         assert!(poll!(&mut later).is_pending());
         assert_eq!(sent.borrow().len(), 1, "one for all the others");
         answer(Ok(1));
-        let too_few = Err("1 of 2 required replicas confirmed it".into());
+        let too_few = Err(NodeError::unusable("1 of 2 required replicas confirmed it"));
         assert_eq!(later.await, vec![too_few; 3]);
     }
 
@@ -173,7 +173,7 @@ mod tests {
         let silent = replicas.confirm(|_| std::future::pending());
         assert!(silent.now_or_never().is_none());
         let closed = replicas.confirm(async |_| Err("closed".into())).await;
-        assert_eq!(closed, Err("closed".into()));
+        assert_eq!(closed, Err(NodeError::unusable("closed")));
         assert_eq!(replicas.confirm(async |_| Ok(5)).await, Ok(()));
         let unused = Replicas::new(0, TIMEOUT);
         let unused = unused.confirm(async |_| panic!("not needed"));

@@ -14,7 +14,8 @@ use super::commands::responses::{
 use super::commands::{Form, Pair, command_for, note_remaining};
 use super::config::ServerConfig;
 use super::connection::{
-    Address, Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, text, without_password,
+    Address, Connection, NOT_REDIS, QueuedRequest, ReadAnswer, failure, not_redis, text,
+    without_password,
 };
 use super::info::Identity;
 use super::replicas::Replicas;
@@ -202,13 +203,15 @@ impl Server {
             (Action::Acquire { .. }, Value::BulkString(owner)) => {
                 match Answer::found(&owner, token) {
                     // We already owned the key, so this request wrote nothing that `WAIT` could confirm.
-                    Answer::Granted { .. } if self.config.replicas > 0 => {
-                        Err("it granted this before, but its replicas may not have it".into())
-                    }
+                    Answer::Granted { .. } if self.config.replicas > 0 => Err(NodeError::unusable(
+                        "it granted this before, but its replicas may not have it",
+                    )),
                     found => Ok(found),
                 }
             }
-            (Action::RaiseFence(_), Value::Int(-1)) => Err("the lock is not ours there".into()),
+            (Action::RaiseFence(_), Value::Int(-1)) => {
+                Err(NodeError::unusable("the lock is not ours there"))
+            }
             (Action::Acquire { .. } | Action::RaiseFence(_), Value::Int(stored @ 0..)) => {
                 Ok(Answer::granted(stored.unsigned_abs()))
             }
@@ -229,7 +232,7 @@ impl Server {
             (Action::Mark { .. }, Value::Int(1)) => self.guard.votes().map(|()| Answer::granted(0)),
             (Action::Mark { .. }, Value::Array(age)) => match *age {
                 [Value::Int(age)] => Ok(Answer::Marked(Duration::from_millis(age.unsigned_abs()))),
-                _ => Err(NOT_REDIS.into()),
+                _ => Err(not_redis()),
             },
             (Action::Unmark(_), Value::Int(0)) | (Action::ReadOwner, Value::Nil) => {
                 Ok(Answer::Free)
@@ -237,7 +240,7 @@ impl Server {
             (Action::ReadOwner, Value::BulkString(owner)) => {
                 Ok(Answer::Held(LockOwner(owner.into())))
             }
-            _ => Err(NOT_REDIS.into()),
+            _ => Err(not_redis()),
         }
     }
 
@@ -255,7 +258,7 @@ impl Server {
                 dropped_value,
             } => (others_wait, dropped_value),
             ReleaseOutcome::NotOurs => return Ok(Answer::NotOurs),
-            ReleaseOutcome::Invalid => return Err(NOT_REDIS.into()),
+            ReleaseOutcome::Invalid => return Err(not_redis()),
         };
         if dropped_value && let Some(left_out) = CALL_LINES.may_log("", "node full") {
             let node = Arc::clone(&self.config.name);
@@ -372,7 +375,7 @@ fn read_lookup(
                 left,
             }),
             Lookup::Result(_) => {
-                StoredValue::Result(StoredNodeResult::read(text, left).ok_or(NOT_REDIS)?)
+                StoredValue::Result(StoredNodeResult::read(text, left).ok_or_else(not_redis)?)
             }
         })
     };
@@ -399,8 +402,8 @@ fn read_lookup(
             }
             (b"unreadable", []) => Ok(Answer::Unreadable),
             (b"large", [Value::Int(bytes)]) => {
-                let limit = request.owner.lookup_limit.get().ok_or(NOT_REDIS)?;
-                limit.report(usize::try_from(*bytes).map_err(|_| NOT_REDIS)?);
+                let limit = request.owner.lookup_limit.get().ok_or_else(not_redis)?;
+                limit.report(usize::try_from(*bytes).map_err(|_| not_redis())?);
                 Err(NodeError::not_asked(
                     "its result is too large for this attempt",
                 ))
@@ -409,9 +412,9 @@ fn read_lookup(
             (b"ahead", [Value::Int(millis)]) => {
                 Ok(Answer::Ahead(Duration::from_millis(millis.unsigned_abs())))
             }
-            _ => Err(NOT_REDIS.into()),
+            _ => Err(not_redis()),
         },
-        _ => Err(NOT_REDIS.into()),
+        _ => Err(not_redis()),
     }
 }
 

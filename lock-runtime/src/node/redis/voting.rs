@@ -30,7 +30,7 @@ impl Server {
     /// server may then have lost locks.
     pub(super) async fn grant_vote(&self, incarnation: &str) -> Result<(), NodeError> {
         if !self.guard.is_incarnation(incarnation) {
-            return Err("it restarted meanwhile".into());
+            return Err(NodeError::unusable("it restarted meanwhile"));
         }
         let store = RestartGuard::first_vote_command(&self.config, incarnation);
         self.send(&store).await?;

@@ -227,8 +227,9 @@ impl Record {
     }
 
     pub(crate) fn read(text: &[u8]) -> Result<Self, NodeError> {
-        Self::parse(text)
-            .ok_or_else(|| "another program has written to the key of the last run".into())
+        Self::parse(text).ok_or_else(|| {
+            NodeError::unusable("another program has written to the key of the last run")
+        })
     }
 
     /// Parses the stored format. Must accept the same values as `scripts/shared/record.lua`.

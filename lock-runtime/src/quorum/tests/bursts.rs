@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::manager::ManagerInner;
+use crate::node::NodeError;
 use crate::quorum::capacity::MAX_LOCKS;
 use crate::{Lease, LockError, LockManager};
 
@@ -96,7 +97,7 @@ impl Node for SlowNode {
             return reply.send(Err(error));
         }
         match self.speed.load(Ordering::Relaxed) {
-            DOWN => reply.send(Err("it is down".into())),
+            DOWN => reply.send(Err(NodeError::unusable("it is down"))),
             UNTHROTTLED => self.execute(request, reply),
             _ => drop(self.queue.send((Arc::clone(request), reply))),
         }

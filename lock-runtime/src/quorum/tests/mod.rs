@@ -18,7 +18,7 @@ use crate::runtime::Runtime;
 macro_rules! not_used {
     () => {
         fn watch(self: Arc<Self>, _: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {
-            Box::pin(async { Err("not used".into()) })
+            Box::pin(async { Err(crate::node::NodeError::unusable("not used")) })
         }
 
         fn ping(self: Arc<Self>, _: Deadline) -> Pending<()> {
@@ -30,11 +30,11 @@ macro_rules! not_used {
         }
 
         fn inspect(self: Arc<Self>, _: Arc<str>, _: Deadline) -> Pending<KeyState> {
-            Box::pin(async { Err("not used".into()) })
+            Box::pin(async { Err(crate::node::NodeError::unusable("not used")) })
         }
 
         fn force_release(self: Arc<Self>, _: Arc<ForceReleaseRequest>) -> Pending<Option<Holder>> {
-            Box::pin(async { Err("not used".into()) })
+            Box::pin(async { Err(crate::node::NodeError::unusable("not used")) })
         }
 
         fn grant_vote(self: Arc<Self>, _: Arc<str>, _: Deadline) -> Pending<()> {

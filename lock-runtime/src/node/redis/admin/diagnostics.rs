@@ -11,7 +11,7 @@ use redis::{FromRedisValue, Value};
 use super::facts::{Facts, Missing, Security};
 use crate::node::redis::commands::NOTHING;
 use crate::node::redis::config::{Endpoint, ServerConfig};
-use crate::node::redis::connection::{Address, NOT_REDIS};
+use crate::node::redis::connection::{Address, NOT_REDIS, not_redis};
 use crate::node::redis::info::read_info;
 use crate::node::redis::keys;
 use crate::node::redis::keys::key_rule;
@@ -46,7 +46,7 @@ pub(in crate::node::redis) async fn diagnose(
         pipeline.cmd("CONFIG").arg("GET").arg(name);
     }
     let mut answers = server.send_each(&pipeline).await?.into_iter();
-    let mut next = || answers.next().unwrap_or_else(|| Err(NOT_REDIS.into()));
+    let mut next = || answers.next().unwrap_or_else(|| Err(not_redis()));
     let info = parse_response::<String>(next()).map(|info| read_info(&info));
     let mut setting = || {
         let setting = parse_response::<HashMap<String, String>>(next())?;

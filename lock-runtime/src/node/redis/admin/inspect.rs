@@ -6,7 +6,7 @@ use std::time::Duration;
 use redis::{Pipeline, Value};
 
 use crate::node::redis::cluster::Servers;
-use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
 use crate::node::{
     Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredNodeResult,
@@ -23,7 +23,7 @@ pub(in crate::node::redis) async fn lock(
     let (server, answers) = route.send(&value_and_ttl(key), deadline).await?;
     let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
     let [owner, ttl] = &*answers else {
-        return Err(NOT_REDIS.into());
+        return Err(not_redis());
     };
     Ok(KeyState {
         holder: holder(owner, ttl)?,
@@ -105,6 +105,6 @@ pub(in crate::node::redis) fn holder(
             owner: LockOwner(owner.as_slice().into()),
             remaining: u64::try_from(*millis).ok().map(Duration::from_millis),
         })),
-        _ => Err(NOT_REDIS.into()),
+        _ => Err(not_redis()),
     }
 }

@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use redis::Value;
 
 use crate::node::redis::cluster::Servers;
-use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
 use crate::node::scanned::Scanned;
@@ -81,9 +81,11 @@ async fn page(
     let mut command = redis::cmd("SCAN");
     command.arg(cursor).arg("MATCH").arg(pattern);
     match server.send(command.arg("COUNT").arg(PAGE_SIZE)).await {
-        Ok(answer) => redis::from_redis_value(answer).map_err(|_| NOT_REDIS.into()),
+        Ok(answer) => redis::from_redis_value(answer).map_err(|_| not_redis()),
         Err(error) if error.server_error() == Some(&ServerErrorKind::CommandNotPermitted) => {
-            Err("its user may not list keys; log in as an operator whose ACL rule has +scan".into())
+            Err(NodeError::unusable(
+                "its user may not list keys; log in as an operator whose ACL rule has +scan",
+            ))
         }
         Err(error) => Err(error),
     }

@@ -122,7 +122,7 @@ impl Cluster {
         self.wait_for_slots(deadline).await?;
         self.known.borrow().owner(slot).ok_or_else(|| {
             self.refresh();
-            format!("no server of the cluster has slot {slot}").into()
+            NodeError::unusable(format!("no server of the cluster has slot {slot}"))
         })
     }
 

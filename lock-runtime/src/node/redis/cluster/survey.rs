@@ -149,7 +149,7 @@ async fn query_slots(
 /// responds to `PING`.
 pub(in crate::node::redis) async fn check_state(server: &Server) -> Result<(), NodeError> {
     if server.config.cluster_refresh.is_some() && is_down(&cluster_info(server).await) {
-        return Err("it reports that its cluster is down".into());
+        return Err(NodeError::unusable("it reports that its cluster is down"));
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use redis::Value;
 
 use crate::node::redis::cluster::{Servers, send_each};
-use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::connection::not_redis;
 use crate::node::{Deadline, NodeError, Survey};
 
 pub(in crate::node::redis) async fn survey(
@@ -51,6 +51,6 @@ fn remaining(answer: &Value) -> Result<Option<Duration>, NodeError> {
         Value::Int(millis) => Ok(Some(
             u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis),
         )),
-        _ => Err(NOT_REDIS.into()),
+        _ => Err(not_redis()),
     }
 }

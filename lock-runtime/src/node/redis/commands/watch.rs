@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{REGISTER_WAITER, whole_millis};
 use crate::node::redis::admin::inspect::holder;
 use crate::node::redis::cluster::{Servers, send_each};
-use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
 use crate::node::{Deadline, NodeError, Position, Watched};
 
@@ -36,7 +36,7 @@ pub(in crate::node::redis) async fn watch(
         commands.cmd("GET").arg(&**key).cmd("PTTL").arg(&**key);
         let mut answers = send_each(&server, is_asking, &commands).await?;
         let (Some(ttl), Some(owner)) = (answers.pop(), answers.pop()) else {
-            return Err(NOT_REDIS.into());
+            return Err(not_redis());
         };
         let owner = match owner {
             Err(error) if route.follow(&error, deadline).await => continue,

@@ -8,7 +8,7 @@ use tokio::time::advance;
 
 use super::*;
 use crate::node::Answer;
-use crate::node::{Content, Kind, MemoryNode, Node, ReplyTo};
+use crate::node::{Content, Kind, MemoryNode, Node, NodeError, ReplyTo};
 use crate::quorum::acquire::round::Round;
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::{Fences, Strategy};
@@ -70,7 +70,9 @@ async fn a_result_that_arrives_after_a_full_node_and_a_failed_one_is_settled() {
     let round = Round::new(&quorum(&[&unavailable(), &node(), &node()]), &request()).unwrap();
     let asked = round.replies.mark_pending(|_, _| true);
     let mut replies: Vec<ReplyTo> = asked.map(|node| round.replies.reply_to(node)).collect();
-    replies.remove(0).send(Err("it is down".into()));
+    replies
+        .remove(0)
+        .send(Err(NodeError::unusable("it is down")));
     replies.remove(0).send(Ok(Answer::Full));
     let mut deciding = pin!(round.wait_for_decision());
     assert!(poll!(&mut deciding).is_pending());
@@ -104,7 +106,10 @@ async fn needs_release(loses_first_answer: bool) -> bool {
     let round = Round::new(&quorum(&[&node]), &request()).unwrap();
     assert!(!round.ask_one(0).await);
     if loses_first_answer {
-        round.replies.reply_to(0).send(Err("no answer".into()));
+        round
+            .replies
+            .reply_to(0)
+            .send(Err(NodeError::unusable("no answer")));
     }
     round.ask(|_| true);
     assert_eq!(round.wait_for_decision().await, Decision::Done);

@@ -82,7 +82,7 @@ impl Node for Server {
         let mut state = shard.state.lock().unwrap();
         if state.is_down {
             drop(state);
-            return reply.send(Err("it is down".into()));
+            return reply.send(Err(NodeError::unusable("it is down")));
         }
         state.free_at = state.free_at.max(Instant::now()) + state.cost;
         state.requests.push(Arc::clone(request));
