@@ -34,7 +34,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    fn answer(&mut self, action: &str, id: &str, cents: u32) -> String {
+    fn charge(&mut self, id: &str, cents: u32, has_key: bool) -> String {
         let charges = self.charges.entry(id.to_owned()).or_default();
         if cents > LIMIT || self.declines_all {
             return r#""declined""#.to_owned();
@@ -42,7 +42,7 @@ impl Ledger {
         self.cents.entry(id.to_owned()).or_insert(cents);
         self.last_number += 1;
         let mut number = self.last_number;
-        if action.ends_with("key") {
+        if has_key {
             number = *self.keys.entry(id.to_owned()).or_insert(number);
         }
         if number == self.last_number {
@@ -121,29 +121,65 @@ impl Provider {
     }
 }
 
-/// The action, the id, the cents and the process.
-async fn request(stream: &mut TcpStream) -> io::Result<Vec<String>> {
+enum Action {
+    Find,
+    Charge { cents: u32, has_key: bool },
+}
+
+struct Request {
+    action: Action,
+    id: String,
+    process: Option<u32>,
+    is_http: bool,
+}
+
+/// Reads the single line of 312bd0e: the action, the id, the cents and the process. Returns `None` if that was killed.
+fn line_request(line: &str) -> Option<Request> {
+    let [action, id, cents, process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    Some(Request {
+        action: match action {
+            "find" => Action::Find,
+            _ => Action::Charge {
+                cents: cents.parse().unwrap(),
+                has_key: action.ends_with("key"),
+            },
+        },
+        id: id.to_owned(),
+        process: process.parse().ok(),
+        is_http: false,
+    })
+}
+
+async fn request(stream: &mut TcpStream) -> io::Result<Option<Request>> {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     stream.read_line(&mut head).await?;
     if !head.contains("HTTP/") {
-        return Ok(head.split_whitespace().map(str::to_owned).collect());
+        return Ok(line_request(&head));
     }
     while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
     let after = |text| head.split_once(text)?.1.split_whitespace().next();
     if let Some(id) = after("GET /charges/") {
-        return Ok(["find", id, "0", "0"].map(str::to_owned).into());
+        return Ok(Some(Request {
+            action: Action::Find,
+            id: id.to_owned(),
+            process: Some(0),
+            is_http: true,
+        }));
     }
     let mut body = vec![0; after("content-length:").unwrap_or("0").parse().unwrap()];
     stream.read_exact(&mut body).await?;
     let order: serde_json::Value = serde_json::from_slice(&body)?;
-    let action = after("idempotency-key:").map_or("POST", |_| "POST with key");
-    let words = [
-        action,
-        order["id"].as_str().unwrap(),
-        &order["cents"].to_string(),
-        after("shop/").unwrap(),
-    ];
-    Ok(words.map(str::to_owned).into())
+    Ok(Some(Request {
+        action: Action::Charge {
+            cents: order["cents"].as_u64().unwrap().try_into().unwrap(),
+            has_key: after("idempotency-key:").is_some(),
+        },
+        id: order["id"].as_str().unwrap().to_owned(),
+        process: after("shop/").unwrap().parse().ok(),
+        is_http: true,
+    }))
 }
 
 pub(super) fn http(status: &str, body: &str) -> String {
@@ -152,13 +188,12 @@ pub(super) fn http(status: &str, body: &str) -> String {
 }
 
 async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Result<()> {
-    let [action, id, cents, process] = &request(&mut stream).await?[..] else {
-        // The process was killed.
+    let Some(request) = request(&mut stream).await? else {
         return Ok(());
     };
-    let (mut answer, process) = (String::new(), process.parse().ok());
+    let (mut answer, id, process) = (String::new(), &request.id, request.process);
     ledger.send_modify(|ledger| {
-        if action == "find" {
+        let Action::Charge { cents, has_key } = request.action else {
             let charges = ledger.charges.get(id).filter(|_| !ledger.hides_charges);
             let found = |number| {
                 http(
@@ -170,9 +205,9 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
                 .and_then(|it| it.first())
                 .map_or(http("404 Not Found", ""), found);
             return;
-        }
-        answer = ledger.answer(action, id, cents.parse().unwrap());
-        if action.starts_with("POST") {
+        };
+        answer = ledger.charge(id, cents, has_key);
+        if request.is_http {
             let status = if answer.contains("declined") {
                 "402 Declined"
             } else {

@@ -2,6 +2,7 @@
 
 use super::provider::id;
 use super::service::{Answer, Backend, Service};
+use Recipe::{Balance, CardWithKeys, CardWithoutKeys};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use lock_tests::processes::Peer;
@@ -19,15 +20,23 @@ const AT_ONCE: usize = 8;
 /// A client in a storm hangs up after this time.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// The service chooses the recipe by the last digit of the customer's number.
+#[derive(Clone, Copy, PartialEq)]
+enum Recipe {
+    Balance = 1,
+    CardWithKeys = 2,
+    CardWithoutKeys = 3,
+}
+
 struct Rush {
     backend: Backend,
-    recipes: &'static [usize],
+    recipes: &'static [Recipe],
     /// The first successful answer of each payment.
     receipts: RefCell<BTreeMap<usize, Answer>>,
 }
 
 impl Rush {
-    async fn start(nodes: usize, recipes: &'static [usize]) -> Self {
+    async fn start(nodes: usize, recipes: &'static [Recipe]) -> Self {
         let backend = Backend::start(nodes).await;
         backend.fleet.bootstrap().await;
         Self {
@@ -37,10 +46,13 @@ impl Rush {
         }
     }
 
+    fn recipe(&self, payment: usize) -> Recipe {
+        self.recipes[payment % self.recipes.len()]
+    }
+
     /// All customers use the same key.
     fn name(&self, payment: usize) -> String {
-        let recipe = self.recipes[payment % self.recipes.len()];
-        format!("{}:k", payment * 10 + recipe)
+        format!("{}:k", payment * 10 + self.recipe(payment) as usize)
     }
 
     /// Returns the status. All receipts of a payment must be equal.
@@ -93,7 +105,7 @@ impl Rush {
 /// One of two processes gets `SIGTERM`, while some of its requests run and others wait for their locks.
 pub(super) async fn rollout(framework: &'static str) {
     const PAYMENTS: usize = 48;
-    let rush = Rush::start(1, &[1, 2, 3]).await;
+    let rush = Rush::start(1, &[Balance, CardWithKeys, CardWithoutKeys]).await;
     let services = [(); 2].map(|()| rush.backend.service(framework));
     let mut processes = join_all(services.iter().map(Service::start)).await;
     let old = processes[0].pid();
@@ -141,7 +153,7 @@ async fn crash(postgres: &Postgres) {
 async fn storm() -> usize {
     const PAYMENTS: usize = 300;
     const ROUND: usize = 80;
-    let rush = Rush::start(1, &[3, 3, 2]).await;
+    let rush = Rush::start(1, &[CardWithoutKeys, CardWithoutKeys, CardWithKeys]).await;
     let (backend, provider) = (&rush.backend, &rush.backend.provider);
     let redis = &backend.fleet.servers()[0];
     provider.hide_charges(true);
@@ -182,7 +194,7 @@ async fn storm() -> usize {
     let (in_doubt, mut unbooked) = (backend.in_doubt().await, 0);
     for (payment, answer) in answers.into_iter().enumerate() {
         let name = rush.name(payment);
-        if name.contains("3:") && matches!(answer, Some((500, _))) {
+        if rush.recipe(payment) == CardWithoutKeys && matches!(answer, Some((500, _))) {
             let charges = provider.charges(&name).len();
             assert!(charges <= 1, "{name}: {charges} charges");
             assert!(in_doubt.contains(&format!("pay:{}", id(&name))), "{name}");
