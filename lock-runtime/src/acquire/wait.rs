@@ -80,17 +80,11 @@ async fn wait_before_retry(
     ));
     let shutdown = pin!(lifecycle.wait_until_closed(origin));
     let local = pin!(acquisition.local_change());
-    let was_released = matches!(
-        join(
-            select(
-                select(pin!(watch.released()), local),
-                select(time, shutdown)
-            ),
-            yield_now()
-        )
-        .await,
-        (Either::Left(_), ())
-    );
+    let was_released = {
+        let released = pin!(watch.released());
+        let first = select(select(released, local), select(time, shutdown));
+        matches!(join(first, yield_now()).await, (Either::Left(_), ()))
+    };
     watch.expects_contention = was_released || is_crowded;
     if !lifecycle.accepts(origin) {
         return Err(LockError::shutting_down(&caller.options.first_key()));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::database::receipt::{Done, Mark, Receipt, Stored};
 use crate::error::LastRun;
 use crate::key::LockKey;
-use crate::node::{Holder, KeyState, Kind, NodeError, StoredNodeResult, latest};
+use crate::node::{self, Holder, KeyState, Kind, NodeError, latest};
 use crate::token::LockOwner;
 use crate::util::fmt::{HumanDuration, Rounded, Table, Visible};
 
@@ -150,8 +150,9 @@ pub struct StoredResult {
 }
 
 impl StoredResult {
-    fn latest<'a>(results: impl Iterator<Item = &'a StoredNodeResult> + Clone) -> Option<Self> {
-        let last = StoredNodeResult::latest(results.clone()).filter(|last| !last.was_cleared())?;
+    fn latest<'a>(results: impl Iterator<Item = &'a node::StoredResult> + Clone) -> Option<Self> {
+        let last =
+            node::StoredResult::latest(results.clone()).filter(|last| !last.was_cleared())?;
         Some(Self {
             bytes: (last.content.kind == Kind::Value).then_some(last.content.payload.len()),
             remaining: last.left,

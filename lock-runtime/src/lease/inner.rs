@@ -1,7 +1,6 @@
 //! The state of held locks, from their acquisition to their release. The [`Lease`](super::Lease), the renewer and the
 //! guarded function share it.
 
-mod release;
 mod renewal;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,11 +20,11 @@ use super::result::{Chosen, FreshResult};
 use super::transaction_gate::TransactionSlot;
 use crate::error::NodeVote;
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::Turn;
+use crate::local_queue::{Turn, handover};
 use crate::node::{Content, StoredRecord};
 use crate::options::LockOptions;
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Marks, Quorum, RenewalRound, Tenure, wait_until};
+use crate::quorum::{Grant, Marks, Quorum, Release, RenewalRound, Tenure, wait_until};
 use crate::telemetry::{CALL_LINES, CallLosses, CallMetrics, Loss, report};
 use crate::util::mutex::Locked;
 use crate::util::opaque::Opaque;
@@ -344,6 +343,79 @@ impl LeaseInner {
     pub(crate) async fn ended(&self) -> End {
         wait_until(&self.ended, || self.left().is_err()).await;
         self.left().err().unwrap_or(End::Released)
+    }
+
+    /// Releases the locks, or hands a single lock to the next local caller. The release also stores any result or
+    /// last-run record on the nodes. Only the first call has an effect.
+    pub(crate) fn release(&self) -> PerKey<Release> {
+        // After a fork, the lock belongs to the parent process, and a mutex may stay locked forever in the child.
+        if self.is_released.swap(true, Ordering::AcqRel) || self.quorum.runtime.was_forked() {
+            return PerKey::new();
+        }
+        let deadline = self.deadline();
+        let is_held = deadline.is_some();
+        if let Some(deadline) = deadline
+            && !self.options.redis_is_optional
+        {
+            self.tenure.last_deadline.get_or_init(|| deadline);
+        }
+        let mut state = std::mem::take(&mut *self.state());
+        self.renewer.remove(self.ticket);
+        if self.tenure.expiry.set_end(End::Released) {
+            self.record_end(End::Released);
+        }
+        self.ended.notify_waiters();
+        if self.leaves_mark() && !self.has_succeeded.load(Ordering::Acquire) {
+            self.report_doubt("the function has passed its point of no return, and has no result");
+        }
+        if let Some(result) = state.result.take() {
+            self.release_with_result(&mut state, *result, is_held);
+            return PerKey::new();
+        }
+        self.release_grants(&mut state, is_held)
+    }
+
+    /// Stores the result with the release of its lock. Any other locks are released when `state` is dropped.
+    fn release_with_result(&self, state: &mut State, result: FreshResult, is_held: bool) {
+        let Some((turn, mut grant)) = state.grants.pop() else {
+            return;
+        };
+        // The result's retries are timed by the lock's expiry, which each renewal has moved.
+        grant.sent = state.confirmed_at.unwrap_or(grant.sent);
+        grant.released_by = is_held.then(|| self.tenure.clone());
+        result.store(self, turn, grant, is_held);
+    }
+
+    /// Releases or hands over each lock, with a last-run record if a job has succeeded.
+    fn release_grants(&self, state: &mut State, is_held: bool) -> PerKey<Release> {
+        let success = self.options.schedule.filter(|_| self.job_has_succeeded());
+        if success.is_some() {
+            self.metrics.succeeded(Duration::ZERO);
+        }
+        let is_alone = state.grants.len() == 1 && success.is_none();
+        let may_hand_over = is_held && state.failed_renewal.is_empty() && is_alone;
+        let releases = state.grants.drain(..).filter_map(|(turn, mut grant)| {
+            // The nodes did not grant this lock (`redis = optional`), so there is no release to wait for and no
+            // handover.
+            if !grant.was_granted {
+                if let Some(schedule) = success {
+                    self.quorum.record_later(grant.key.clone(), schedule);
+                }
+                drop((grant, turn));
+                return None;
+            }
+            if let Some(schedule) = success {
+                grant.succeed(schedule);
+            }
+            grant.releases_in_background = self.options.releases_in_background;
+            grant.released_by = is_held.then(|| self.tenure.clone());
+            match turn {
+                Some(turn) if may_hand_over => handover::hand_over_or_release(turn, grant),
+                Some(turn) => Some(handover::release(turn, grant)),
+                None => Some(grant.release()),
+            }
+        });
+        releases.collect()
     }
 
     /// How long the lock has been held.

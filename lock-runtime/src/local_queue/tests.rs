@@ -11,7 +11,7 @@ use tokio::time::advance;
 use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePosition, Turn, Until};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Lookup, ResultLookup, StoredNodeResult, StoredValue};
+use crate::node::{Lookup, ResultLookup, StoredResult, StoredValue};
 use crate::quorum::expiry::Expiry;
 use crate::quorum::{NotAcquired, Origin, Tenure};
 use crate::telemetry::{CallLosses, Meters};
@@ -294,7 +294,7 @@ async fn a_step_does_not_look_at_all_waiters() {
     let positions: Vec<_> = (0..200_000)
         .map(|_| fixture.position(Until::Forever))
         .collect();
-    let result = StoredNodeResult::read(b"1 00000000000000000001 v - 1", GRACE).expect("a result");
+    let result = StoredResult::read(b"1 00000000000000000001 v - 1", GRACE).expect("a result");
     for position in positions {
         assert!(!turn.has_overdue_caller());
         turn.record_done(

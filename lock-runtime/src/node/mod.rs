@@ -41,7 +41,7 @@ pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remainin
 pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };
-pub(crate) use stored::result::{Content, Kind, LookupLimit, ResultLookup, StoredNodeResult};
+pub(crate) use stored::result::{Content, Kind, LookupLimit, ResultLookup, StoredResult};
 pub(crate) use stored::{Lookup, StoredMark, StoredValue};
 pub(crate) use watch::Watch;
 
@@ -241,7 +241,7 @@ pub(crate) struct KeyState {
     pub(crate) fence: Option<u64>,
     /// The last successful run, if the lock is for a job.
     pub(crate) record: Option<StoredRecord>,
-    pub(crate) result: Option<StoredNodeResult>,
+    pub(crate) result: Option<StoredResult>,
     pub(crate) mark: Option<StoredMark>,
     /// Whether the last-run record or stored result exists but cannot be parsed.
     pub(crate) is_unreadable: bool,

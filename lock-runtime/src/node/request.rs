@@ -153,7 +153,7 @@ pub(crate) enum Answer {
 
 impl Answer {
     /// Returns the last-run record or stored result in this response, if any.
-    pub(crate) fn stored_value(&self) -> Option<&StoredValue> {
+    pub(crate) fn value(&self) -> Option<&StoredValue> {
         match self {
             Self::Granted { record, .. } => record.as_ref(),
             Self::Done(record) => Some(record),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use super::acquire::round::Round;
 use super::grant::Grant;
-use super::replies::Reply;
-use super::replies::{Collector, Inbox, stored_tokens};
+use super::replies::{Collector, Inbox, Reply, stored_tokens};
 use super::rules::fence::{Block, Settled, proposal, settle};
 use crate::error::LockError;
 use crate::node::{Action, Fence, NodeCommand};
@@ -74,24 +74,27 @@ impl Fences {
     }
 }
 
-impl Grant {
-    /// Ensures that a majority has accepted the fencing token, which the acquire request has usually achieved already.
-    /// `stored` has the previous token of each node that granted the lock.
-    pub(super) async fn settle_fence(&mut self, stored: &[u64]) -> Result<(), LockError> {
-        let Some(proposal) = self.fence else {
+impl Round {
+    /// Ensures that a majority has accepted the fencing token, if there is one. The acquire request has usually
+    /// achieved that already.
+    pub(super) async fn settle_fence(&mut self) -> Result<(), LockError> {
+        let Some(proposal) = self.grant.fence else {
             return Ok(());
         };
-        match settle(proposal, stored, self.quorum.majority()) {
+        let stored = self.read(stored_tokens);
+        match settle(proposal, &stored, self.grant.quorum.majority()) {
             Settled::Accepted => Ok(()),
             Settled::Raise(token)
                 if token <= proposal.last() || stored.iter().all(|stored| *stored >= token) =>
             {
-                Err(self.out_of_tokens_error())
+                Err(self.grant.out_of_tokens_error())
             }
-            Settled::Raise(token) => self.raise_fence(token).await,
+            Settled::Raise(token) => self.grant.raise_fence(token).await,
         }
     }
+}
 
+impl Grant {
     /// Raises this grant's fencing token, if it has one, to at least `token`.
     pub(crate) async fn raise_fence(&mut self, token: u64) -> Result<(), LockError> {
         let Some(block) = self.fence.filter(|block| block.token() < token) else {

@@ -16,7 +16,7 @@ use super::stored::Found;
 use super::{AcquireRequest, Quorum, Tenure};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Fence, Ownership, StoredNodeResult, StoredValue};
+use crate::node::{Fence, Ownership, StoredResult, StoredValue};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
@@ -52,12 +52,6 @@ impl Grant {
         quorum: &Arc<Quorum>,
         request: &AcquireRequest,
     ) -> Result<Self, getrandom::Error> {
-        let AcquireRequest {
-            key,
-            ttl,
-            fence_count,
-            ..
-        } = request;
         let owner_token = match request.held_as() {
             Some(token) => token.clone(),
             None => quorum.owner_tokens.fresh(quorum.label.as_ref())?,
@@ -65,13 +59,13 @@ impl Grant {
         quorum.lifecycle.grants.enter();
         Ok(Self {
             quorum: Arc::clone(quorum),
-            key: key.clone(),
+            key: request.key.clone(),
             owner: Ownership::new(request.wire_key(&quorum.prefix), owner_token),
-            ttl: *ttl,
+            ttl: request.ttl,
             sent: quorum.runtime.now(),
             fence: match request.fencing_token() {
                 Some(token) => Some(Block::new(token, 1)),
-                None => quorum.fences.propose(*fence_count),
+                None => quorum.fences.propose(request.fence_count),
             },
             keep_until: None,
             was_granted: false,
@@ -137,24 +131,18 @@ impl Grant {
 
     /// Sets the last-run record or result that the release will store on all nodes.
     pub(super) fn store_on_release(&mut self, value: StoredValue) {
-        self.success = Some(Box::new(Success::new(
-            value,
-            self.quorum.runtime.now(),
-            None,
-        )));
+        let now = self.quorum.runtime.now();
+        self.success = Some(Box::new(Success::new(value, now, None)));
     }
 
     /// Releases the lock, and stores the holder's own result.
     pub(super) fn release_with_own_result(
         mut self,
-        result: StoredNodeResult,
+        result: StoredResult,
         resend_by: Instant,
     ) -> (Release, LateWait) {
-        let success = Success::new(
-            StoredValue::Result(result),
-            self.quorum.runtime.now(),
-            Some(resend_by),
-        );
+        let now = self.quorum.runtime.now();
+        let success = Success::new(StoredValue::Result(result), now, Some(resend_by));
         self.success = Some(Box::new(success));
         let release = self.release();
         let wait = LateWait::of(&release);

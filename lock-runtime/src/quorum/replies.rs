@@ -9,8 +9,8 @@
 //! - [`Vote`](crate::error::Vote) is the public description of a reply, for errors.
 //! - [`NodeVote`](crate::error::NodeVote) is a `Vote` with the node's name.
 //!
-//! `Round::wait_for_decision` calls `Round::tally`, which waits for enough replies and passes them to `verdict`. Unless
-//! they prove that the work is already done, [`decide`] converts them to ballots for [`votes::decide`].
+//! `Round::tally` waits for enough replies. Unless they prove that the work is already done, [`decide`] converts them to
+//! ballots for [`votes::decide`].
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};

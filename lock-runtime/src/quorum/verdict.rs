@@ -1,12 +1,10 @@
-//! Determines the outcome of an attempt: the lock is acquired, the work is already done, or the call is rejected.
+//! Why an attempt has not acquired its lock: the work is already done, or the call is rejected.
 
 pub(super) mod refusal;
 
-use super::replies::{Reply, decide};
-use super::rules::votes::Decision;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Lookup, StoredValue};
+use crate::node::StoredValue;
 
 /// Why a caller did not get the lock.
 #[derive(Clone, Debug)]
@@ -30,17 +28,5 @@ impl NotAcquired {
             Self::Done(StoredValue::Run(run)) => LockError::already_done(key, (&run).into()),
             Self::Done(StoredValue::Result(_)) => LockError::needs_remember(key),
         }
-    }
-}
-
-/// Decides a round that has enough replies, taking last-run records and stored results into account.
-pub(super) fn verdict(lookup: Option<Lookup>, replies: &[Reply]) -> Decision {
-    if lookup.is_some_and(|lookup| lookup.done(replies).is_some()) {
-        return Decision::Done;
-    }
-    match decide(replies) {
-        // A majority reported the work as done, but their records are outdated or disagree.
-        Some(Decision::Done) => Decision::Busy,
-        decision => decision.unwrap_or(Decision::NoQuorum),
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use self::marks::Marks;
 use super::scenario::{ALL_NODES_VOTE, Scenario};
-use crate::node::{Content, StoredNodeResult};
+use crate::node::{Content, StoredResult};
 
 /// An index into a key's list of bodies. A body returns its index as its result, so each result identifies its origin.
 pub(super) type BodyId = usize;
@@ -69,13 +69,7 @@ type Times = BTreeMap<u64, BTreeMap<usize, u64>>;
 
 impl History {
     /// Records that a node executed a release that carried `result`.
-    pub(super) fn released(
-        &mut self,
-        result: &StoredNodeResult,
-        node: usize,
-        at: u64,
-        confirms: bool,
-    ) {
+    pub(super) fn released(&mut self, result: &StoredResult, node: usize, at: u64, confirms: bool) {
         let first = self.proposals.entry(result.token);
         if *first.or_insert_with(|| Arc::clone(&result.content)) != result.content {
             self.token_with_two_values = Some(result.token);

@@ -80,7 +80,7 @@ async fn braces_are_harmless_behind_a_prefix_and_for_a_plain_lock() {
 }
 
 #[tokio::test]
-async fn braces_from_the_code_keep_their_stored_values_and_get_one_warning() {
+async fn braces_from_the_code_keep_their_values_and_get_one_warning() {
     const KEY: &str = "{a{b}";
     macro_rules! stored {
         ($key:expr, $($name:ident = $value:literal),*) => {{

@@ -136,9 +136,8 @@ impl MemoryNode {
                 Some(result)
                     if matches!(mode, ResultLookup::First { .. }) && !result.was_cleared() =>
                 {
-                    return Ok(ControlFlow::Break(Answer::Done(StoredValue::Result(
-                        result,
-                    ))));
+                    let done = Answer::Done(StoredValue::Result(result));
+                    return Ok(ControlFlow::Break(done));
                 }
                 Some(result) => (Some(StoredValue::Result(result.clone())), result.token),
                 None => (None, 0),

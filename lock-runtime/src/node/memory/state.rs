@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::is_tombstone_of;
 use crate::node::{
     Answer, Fence, ForceReleaseRequest, Holder, LockOwner, NodeError, Ownership, Record,
-    StoredMark, StoredNodeResult, StoredRecord,
+    StoredMark, StoredRecord, StoredResult,
 };
 use crate::token::FORCED;
 use crate::util::time;
@@ -20,7 +20,7 @@ pub(super) struct State {
     pub(super) locks: Expiring<LockOwner>,
     pub(super) fences: Expiring<u64>,
     pub(super) records: Expiring<Arc<Record>>,
-    pub(super) results: Expiring<StoredNodeResult>,
+    pub(super) results: Expiring<StoredResult>,
     pub(super) marks: Expiring<StoredMark>,
 }
 
@@ -102,9 +102,9 @@ impl State {
         }
     }
 
-    pub(super) fn result(&self, key: &Arc<str>) -> Option<StoredNodeResult> {
+    pub(super) fn result(&self, key: &Arc<str>) -> Option<StoredResult> {
         let (result, expires) = self.results.by_key.get(key)?;
-        Some(StoredNodeResult {
+        Some(StoredResult {
             left: expires.saturating_duration_since(time::now()),
             is_chosen: false,
             keeps_lock: false,
@@ -117,7 +117,7 @@ impl State {
     pub(super) fn store_result(
         &mut self,
         key: &Arc<str>,
-        result: &StoredNodeResult,
+        result: &StoredResult,
     ) -> Result<bool, NodeError> {
         let (token, left) = self
             .result(key)

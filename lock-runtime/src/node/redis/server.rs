@@ -8,9 +8,7 @@ use redis::{Cmd, Pipeline, RedisConnectionInfo, RedisError, Value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::commands::responses::{
-    RENEWED, RESTORED, ReleaseOutcome, ReleaseResponse, renewal_missed_lock,
-};
+use super::commands::responses::{RENEWED, RESTORED, ReleaseResponse, renewal_missed_lock};
 use super::commands::{Form, Pair, command_for, note_remaining};
 use super::config::ServerConfig;
 use super::connection::{
@@ -25,7 +23,7 @@ use crate::node::health::{RoundTrips, SAMPLES};
 use crate::node::watch::Watches;
 use crate::node::{
     Action, Answer, Deadline, Failure, LATENCY_NOISE, LockOwner, Lookup, NodeCommand, NodeError,
-    Record, ServerError, ServerErrorKind, StoredNodeResult, StoredRecord, StoredValue,
+    Record, ServerError, ServerErrorKind, StoredRecord, StoredResult, StoredValue,
 };
 use crate::telemetry::{CALL_LINES, NodeMeter, report};
 use crate::util::mutex::Locked;
@@ -226,7 +224,13 @@ impl Server {
                 Ok(Answer::found(&owner, token))
             }
             (Action::Release { record, .. }, Value::Int(code)) => {
-                self.read_release(queued, ReleaseResponse::of_script(code, record.is_some()))
+                let response = ReleaseResponse::of_script(code, record.is_some());
+                let answer = self.read_release(queued, response)?;
+                if record.is_some() && answer != Answer::NotOurs {
+                    // An abstaining server stores the record, but must not count towards the majority.
+                    self.guard.votes()?;
+                }
+                Ok(answer)
             }
             (Action::Mark { .. }, Value::Int(0)) => Ok(Answer::NotOurs),
             (Action::Mark { .. }, Value::Int(1)) => self.guard.votes().map(|()| Answer::granted(0)),
@@ -252,28 +256,15 @@ impl Server {
         if response.missed_lock {
             self.report_missing_lock(queued);
         }
-        let (others_wait, dropped_value) = match response.outcome {
-            ReleaseOutcome::Released {
-                others_wait,
-                dropped_value,
-            } => (others_wait, dropped_value),
-            ReleaseOutcome::NotOurs => return Ok(Answer::NotOurs),
-            ReleaseOutcome::Invalid => return Err(not_redis()),
-        };
-        if dropped_value && let Some(left_out) = CALL_LINES.may_log("", "node full") {
+        if response.dropped_value
+            && let Some(left_out) = CALL_LINES.may_log("", "node full")
+        {
             let node = Arc::clone(&self.config.name);
             report(
                 move || tracing::error!(%node, left_out, "lock node is full, so it stored a result without its value"),
             );
         }
-        if let Action::Release {
-            record: Some(_), ..
-        } = queued.request.action
-        {
-            // An abstaining server stores the record, but must not count towards the majority.
-            self.guard.votes()?;
-        }
-        Ok(Answer::Released { others_wait })
+        response.answer
     }
 
     fn handle_server_error(&self, error: &RedisError) -> NodeError {
@@ -375,7 +366,7 @@ fn read_lookup(
                 left,
             }),
             Lookup::Result(_) => {
-                StoredValue::Result(StoredNodeResult::read(text, left).ok_or_else(not_redis)?)
+                StoredValue::Result(StoredResult::read(text, left).ok_or_else(not_redis)?)
             }
         })
     };

@@ -5,7 +5,7 @@ pub(super) mod result;
 
 use std::time::Duration;
 
-use super::{Job, ResultLookup, StoredNodeResult, StoredRecord};
+use super::{Job, ResultLookup, StoredRecord, StoredResult};
 
 /// What a node checks before it grants a lock, to find out whether the work is already done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +18,7 @@ pub(crate) enum Lookup {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredValue {
     Run(StoredRecord),
-    Result(StoredNodeResult),
+    Result(StoredResult),
 }
 
 impl StoredValue {
@@ -29,7 +29,7 @@ impl StoredValue {
         }
     }
 
-    pub(crate) fn result(&self) -> Option<&StoredNodeResult> {
+    pub(crate) fn result(&self) -> Option<&StoredResult> {
         match self {
             Self::Run(_) => None,
             Self::Result(result) => Some(result),

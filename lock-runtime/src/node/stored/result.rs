@@ -37,7 +37,7 @@ pub(crate) enum Kind {
 
 /// A stored result and its remaining TTL on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredNodeResult {
+pub(crate) struct StoredResult {
     /// The fencing token of the caller that wrote the result. A result never replaces one with a larger token.
     pub(crate) token: u64,
     pub(crate) content: Arc<Content>,
@@ -96,7 +96,7 @@ pub(crate) enum ResultLookup {
     Clear,
 }
 
-impl StoredNodeResult {
+impl StoredResult {
     pub(crate) fn was_cleared(&self) -> bool {
         self.content.kind == Kind::Cleared
     }

@@ -82,7 +82,7 @@ pub(super) async fn break_tie(split: Round) -> Result<Grant, NotAcquired> {
             return round.conclude(decision).await;
         }
         if let Some(free) = first_free_node(&round, &ranks, &refusing)
-            && (round.ask_one(free).await || round.is_done_at(free))
+            && round.ask_one(free).await
         {
             round.ask(|_| true);
             match lead(&round, until).await {
@@ -108,8 +108,7 @@ pub(super) async fn acquire_in_order(
     }
     let may_fail = ranks.len() - majority(ranks.len());
     for &first in ranks.iter().take(may_fail + 1) {
-        // One node cannot prove that the work is done.
-        if round.ask_one(first).await || round.is_done_at(first) {
+        if round.ask_one(first).await {
             round.ask(|_| true);
             let decision = lead(&round, tie_break_deadline(quorum, request.ttl)).await;
             return round.conclude(decision).await;

@@ -20,6 +20,7 @@ use super::rules::votes::Decision;
 use super::startup::bootstrap;
 use super::{Grant, NotAcquired, Quorum};
 use crate::error::{LockError, Vote};
+use crate::key::LockKey;
 use crate::node::Lookup;
 
 use request::{AcquireRequest, Strategy};
@@ -126,6 +127,33 @@ impl Quorum {
         self.held_back.send_now(&request.key);
         self.backlogs.send_now(&request.key);
         Ok(slot)
+    }
+
+    /// Acquires the lock so that an operator can clear what is stored for its key.
+    pub(super) async fn acquire_to_clear(
+        self: &Arc<Self>,
+        key: &LockKey,
+        max_ttl: Duration,
+        lookup: Lookup,
+    ) -> Result<Grant, LockError> {
+        /// If the process dies, the lock expires within this time.
+        const TTL: Duration = Duration::from_secs(10);
+        let request = AcquireRequest {
+            fence_count: 1,
+            lookup: Some(lookup),
+            has_priority: true,
+            ..AcquireRequest::new(key, TTL.min(max_ttl))
+        };
+        let acquired = self.attempt(&request, Strategy::AllAtOnce).await;
+        acquired.map_err(|error| match error.into_error(key) {
+            LockError::NoQuorum {
+                reason,
+                votes,
+                cause,
+                ..
+            } => cause.error(key, format!("was not cleared: {reason}"), votes),
+            error => error,
+        })
     }
 }
 

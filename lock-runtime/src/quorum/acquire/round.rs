@@ -7,27 +7,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::error::LockError;
 use crate::node::{Action, Answer, Lookup, NodeCommand};
 use crate::quorum::grant::Grant;
-use crate::quorum::replies::{Inbox, IsDecided, Reply, decide, stored_tokens};
+use crate::quorum::replies::{Inbox, IsDecided, Reply, decide};
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::verdict::refusal::{self, is_objection};
-use crate::quorum::verdict::{NotAcquired, verdict};
-use crate::quorum::{AcquireRequest, Quorum};
+use crate::quorum::{AcquireRequest, NotAcquired, Quorum};
 use crate::telemetry::{self, QuorumOutcome};
 
 pub(in crate::quorum) struct Round {
-    pub(in crate::quorum) grant: Grant,
-    pub(in crate::quorum) request: AcquireRequest,
-    pub(in crate::quorum) replies: Arc<Inbox<IsDecided>>,
+    pub(crate) grant: Grant,
+    pub(crate) request: AcquireRequest,
+    pub(crate) replies: Arc<Inbox<IsDecided>>,
     /// Whether a request was resent to a node that may have granted the earlier one.
     may_have_earlier_grant: AtomicBool,
 }
 
 impl Round {
     /// Creates a round without sending anything. The lease's validity is measured from now.
-    pub(in crate::quorum) fn new(
-        quorum: &Arc<Quorum>,
-        request: &AcquireRequest,
-    ) -> Result<Self, LockError> {
+    pub(crate) fn new(quorum: &Arc<Quorum>, request: &AcquireRequest) -> Result<Self, LockError> {
         let key = &request.key;
         let grant = Grant::new(quorum, request).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");
@@ -52,13 +48,13 @@ impl Round {
     }
 
     /// Requests the lock from the chosen nodes that have not granted it.
-    pub(in crate::quorum) fn ask(&self, chosen: impl Fn(usize) -> bool) {
+    pub(crate) fn ask(&self, chosen: impl Fn(usize) -> bool) {
         self.send_acquire(self.request.lookup, |node, reply| {
             chosen(node) && !matches!(reply, Some(Ok(Answer::Granted { .. })))
         });
     }
 
-    pub(in crate::quorum) fn send_acquire(
+    pub(crate) fn send_acquire(
         &self,
         lookup: Option<Lookup>,
         chosen: impl Fn(usize, &Reply) -> bool,
@@ -84,7 +80,7 @@ impl Round {
     }
 
     /// Waits until the votes decide the round.
-    pub(in crate::quorum) async fn wait_for_decision(&self) -> Decision {
+    pub(crate) async fn wait_for_decision(&self) -> Decision {
         let decision = self.tally().await;
         match self.request.lookup {
             Some(lookup) if !matches!(decision, Decision::Granted | Decision::Done) => {
@@ -95,10 +91,16 @@ impl Round {
     }
 
     /// Waits for enough replies, and counts them.
-    pub(in crate::quorum) async fn tally(&self) -> Decision {
+    pub(crate) async fn tally(&self) -> Decision {
         self.replies.wait_for_decision().await;
         self.exclude_rejecting_nodes();
-        self.read(|replies| verdict(self.request.lookup, replies))
+        let lookup = self.request.lookup;
+        self.read(|replies| match decide(replies) {
+            _ if lookup.is_some_and(|lookup| lookup.done(replies).is_some()) => Decision::Done,
+            // A majority reported the work as done, but their values are outdated or disagree.
+            Some(Decision::Done) => Decision::Busy,
+            decision => decision.unwrap_or(Decision::NoQuorum),
+        })
     }
 
     /// Whether concurrent callers have split the vote. That is unknown if a node has left out an oversized response.
@@ -121,34 +123,37 @@ impl Round {
         });
     }
 
-    /// Requests the lock from one node and waits for its response. Returns whether it granted the lock.
-    pub(in crate::quorum) async fn ask_one(&self, node: usize) -> bool {
+    /// Requests the lock from one node and waits for its response. Returns whether to ask the others too: it has
+    /// granted the lock, or reports the work as done, which one node cannot prove.
+    pub(crate) async fn ask_one(&self, node: usize) -> bool {
         self.ask(|chosen| chosen == node);
         self.replies.wait_for_all().await;
-        matches!(self.reply(node), Some(Ok(Answer::Granted { .. })))
+        let reply = self.reply(node);
+        matches!(reply, Some(Ok(Answer::Granted { .. } | Answer::Done(_))))
     }
 
     /// Probes all nodes for the lock's owner, without changing anything.
-    pub(in crate::quorum) async fn probe(&self) -> Decision {
+    pub(crate) async fn probe(&self) -> Decision {
         self.send(Action::ReadOwner, |_, _| true);
         self.wait_for_decision().await
     }
 
-    pub(in crate::quorum) fn read<T>(&self, read: impl FnOnce(&[Reply]) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&[Reply]) -> T) -> T {
         self.replies.read(read)
     }
 
-    pub(in crate::quorum) fn reply(&self, node: usize) -> Reply {
+    pub(crate) fn reply(&self, node: usize) -> Reply {
         self.replies.read(|replies| replies[node].clone())
     }
 
     /// The nodes that failed or rejected the request, although the lock may be free there.
-    pub(in crate::quorum) fn failed(&self) -> Vec<usize> {
+    pub(crate) fn failed(&self) -> Vec<usize> {
         let nodes = 0..self.grant.quorum.nodes.len();
         let has_failed = |node: &usize| match self.reply(*node) {
             None => false,
             Some(Err(_)) => true,
-            Some(Ok(Answer::Done(value))) => value.blocks_lock(),
+            // A node grants the lock in spite of its value only for an agreement on that value.
+            Some(Ok(Answer::Done(_))) => !self.request.lookup.is_some_and(Lookup::needs_agreement),
             Some(Ok(answer)) => is_objection(&answer),
         };
         nodes.filter(has_failed).collect()
@@ -156,10 +161,7 @@ impl Round {
 
     /// Returns the lock if a quorum granted it, its fencing token (if any) is accepted and the lease is still valid.
     /// Otherwise, returns the reason and releases any partial grants.
-    pub(in crate::quorum) async fn conclude(
-        mut self,
-        decision: Decision,
-    ) -> Result<Grant, NotAcquired> {
+    pub(crate) async fn conclude(mut self, decision: Decision) -> Result<Grant, NotAcquired> {
         match decision {
             Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
             Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
@@ -196,15 +198,6 @@ impl Round {
         Ok(self.grant)
     }
 
-    /// Ensures that a majority has accepted the fencing token, if there is one.
-    pub(in crate::quorum) async fn settle_fence(&mut self) -> Result<(), LockError> {
-        if self.grant.fence.is_none() {
-            return Ok(());
-        }
-        let stored = self.read(stored_tokens);
-        self.grant.settle_fence(&stored).await
-    }
-
     /// Ends a failed round. If every response so far is a rejection, the remaining nodes are unlikely to grant the
     /// lock, so the release waits for them in the background and skips those that also reject it. A node that times out
     /// is still sent a release.
@@ -223,18 +216,13 @@ impl Round {
     }
 
     /// Requests the lock from all nodes again, ignoring late responses to earlier requests.
-    pub(in crate::quorum) fn begin_again(&mut self, lookup: Lookup) {
+    pub(crate) fn begin_again(&mut self, lookup: Lookup) {
         self.replies = inbox(&self.grant.quorum);
         self.may_have_earlier_grant.store(true, Ordering::Relaxed);
         self.send_acquire(Some(lookup), |_, _| true);
     }
 
-    /// Whether this node reported the work as done.
-    pub(in crate::quorum) fn is_done_at(&self, node: usize) -> bool {
-        matches!(self.reply(node), Some(Ok(Answer::Done(_))))
-    }
-
-    pub(in crate::quorum) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
+    pub(crate) fn not_acquired(&mut self, decision: Decision) -> NotAcquired {
         self.replies.read(|replies| {
             if let Some(lookup) = self.request.lookup
                 && let Some(proof) = lookup.done(replies)

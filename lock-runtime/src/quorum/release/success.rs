@@ -17,11 +17,7 @@ pub(in crate::quorum) struct Success {
 }
 
 impl Success {
-    pub(in crate::quorum) fn new(
-        value: StoredValue,
-        at: Instant,
-        resend_by: Option<Instant>,
-    ) -> Self {
+    pub(crate) fn new(value: StoredValue, at: Instant, resend_by: Option<Instant>) -> Self {
         Self {
             value,
             at,

@@ -18,6 +18,7 @@ use crate::node::{
 use crate::quorum::acquire::round::Round;
 use crate::quorum::replies::{Inbox, IsDecided, Reply};
 use crate::quorum::rules::done::{JobVote, is_done, is_outdated, last_cleared};
+use crate::quorum::rules::votes::Decision;
 
 /// Returns the latest last-run record if the replies prove that the job is done.
 pub(super) fn done(job: Job, replies: &[Reply]) -> Option<StoredRecord> {
@@ -25,27 +26,21 @@ pub(super) fn done(job: Job, replies: &[Reply]) -> Option<StoredRecord> {
     last_run(replies).1.filter(|_| is_done)
 }
 
-/// Whether a record may be copied to the nodes that granted the lock. With `every`, such a node may be right that the
-/// period has ended, and the other nodes' clocks wrong.
-pub(super) fn may_copy(job: Job) -> bool {
-    job.validity == RecordValidity::Always
-}
-
 /// Clears the last-run record on nodes that missed an operator's clearing, and requests the lock from them again.
-/// Returns whether it did so for any node.
-pub(super) async fn clear_outdated(round: &Round) -> bool {
+/// Returns the new decision.
+pub(super) async fn clear_outdated(round: &Round, decision: Decision) -> Decision {
     let (last, outdated) = round.read(|replies| {
         let last = last_cleared(job_votes(replies));
         let outdated = job_votes(replies).map(|node| is_outdated(node, last));
         (last, outdated.collect::<Vec<_>>())
     });
     if !outdated.contains(&true) {
-        return false;
+        return decision;
     }
     let quorum = &round.grant.quorum;
     // A fresh token owns no lock, so the release below only writes the empty record.
     let Ok(token) = quorum.owner_tokens.fresh(None) else {
-        return false;
+        return decision;
     };
     let owner = Ownership::new(Arc::clone(&round.grant.owner.key), token);
     let action = Action::Release {
@@ -63,7 +58,7 @@ pub(super) async fn clear_outdated(round: &Round) -> bool {
     inbox.send(&quorum.nodes, &command, |node, _| outdated[node]);
     inbox.wait_for_all().await;
     round.ask(|node| outdated[node]);
-    true
+    round.wait_for_decision().await
 }
 
 /// Keeps the latest run and clearing that the nodes reported, and has the fencing token accepted.

@@ -3,7 +3,7 @@
 //! Each step only chooses between [`job_round`] and [`result_round`], which explain their part.
 
 use super::{job_round, result_round};
-use crate::node::{Answer, Lookup, StoredValue};
+use crate::node::{Answer, Lookup, RecordValidity, StoredValue};
 use crate::quorum::NotAcquired;
 use crate::quorum::acquire::round::Round;
 use crate::quorum::replies::{Reply, count};
@@ -25,14 +25,10 @@ impl Lookup {
 
     /// Whether a node granted the lock for completed work, and so needs a copy of the value that proves it.
     pub(in crate::quorum) fn needs_copy(self, replies: &[Reply]) -> bool {
-        let may_copy = match self {
-            Self::Job(job) => job_round::may_copy(job),
-            Self::Result(_) => true,
-        };
-        may_copy
-            && count(replies, |answer| {
-                matches!(answer, Ok(Answer::Granted { .. }))
-            }) > 0
+        let is_grant = |answer: &_| matches!(answer, Ok(Answer::Granted { .. }));
+        // With `every`, that node may be right that the period has ended, and the other nodes' clocks wrong.
+        let has_period = matches!(self, Self::Job(job) if job.validity != RecordValidity::Always);
+        !has_period && count(replies, is_grant) > 0
     }
 
     /// Follows up on a vote that neither granted the lock nor proved the work done, and returns the new decision.
@@ -46,10 +42,8 @@ impl Lookup {
     /// Repairs the nodes that rejected the request because of an outdated value, and returns the new decision.
     pub(in crate::quorum) async fn repair(self, round: &Round, decision: Decision) -> Decision {
         match self {
-            Self::Job(_) if job_round::clear_outdated(round).await => {
-                round.wait_for_decision().await
-            }
-            Self::Job(_) | Self::Result(_) => decision,
+            Self::Job(_) => job_round::clear_outdated(round, decision).await,
+            Self::Result(_) => decision,
         }
     }
 
@@ -59,13 +53,5 @@ impl Lookup {
             Self::Job(_) => Ok(job_round::finish(round).await?),
             Self::Result(lookup) => Box::pin(result_round::prepare(round, lookup)).await,
         }
-    }
-}
-
-impl StoredValue {
-    /// Whether a node that has returned this value keeps rejecting the lock. A result does not block the caller that
-    /// writes it back.
-    pub(in crate::quorum) fn blocks_lock(&self) -> bool {
-        matches!(self, Self::Run(_))
     }
 }

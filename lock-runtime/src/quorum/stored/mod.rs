@@ -12,14 +12,8 @@ pub(super) mod reserved_memory;
 pub(super) mod result;
 mod result_round;
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use super::replies::Reply;
-use super::{AcquireRequest, Grant, Quorum, Strategy};
-use crate::error::LockError;
-use crate::key::LockKey;
-use crate::node::{Answer, Lookup, StoredNodeResult, StoredRecord, StoredValue};
+use crate::node::{Answer, StoredRecord, StoredResult, StoredValue};
 
 use reserved_memory::Reservation;
 
@@ -33,7 +27,7 @@ pub(crate) enum Found {
         last_run: Option<StoredRecord>,
     },
     /// The latest result, which may be the placeholder for a cleared one.
-    Result(Box<StoredNodeResult>),
+    Result(Box<StoredResult>),
     /// There is no result, so the function may run.
     NoResult {
         /// The fencing token with which an operator cleared the result, or 0.
@@ -43,38 +37,5 @@ pub(crate) enum Found {
 }
 
 fn records(replies: &[Reply]) -> impl Iterator<Item = &StoredValue> + Clone {
-    replies
-        .iter()
-        .flatten()
-        .flatten()
-        .filter_map(Answer::stored_value)
-}
-
-impl Quorum {
-    /// Acquires the lock so that an operator can clear what is stored for its key.
-    async fn acquire_to_clear(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-        lookup: Lookup,
-    ) -> Result<Grant, LockError> {
-        /// If the process dies, the lock expires within this time.
-        const TTL: Duration = Duration::from_secs(10);
-        let request = AcquireRequest {
-            fence_count: 1,
-            lookup: Some(lookup),
-            has_priority: true,
-            ..AcquireRequest::new(key, TTL.min(max_ttl))
-        };
-        let acquired = self.attempt(&request, Strategy::AllAtOnce).await;
-        acquired.map_err(|error| match error.into_error(key) {
-            LockError::NoQuorum {
-                reason,
-                votes,
-                cause,
-                ..
-            } => cause.error(key, format!("was not cleared: {reason}"), votes),
-            error => error,
-        })
-    }
+    replies.iter().flatten().flatten().filter_map(Answer::value)
 }

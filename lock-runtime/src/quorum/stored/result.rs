@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::node::{Content, Kind, Lookup, ResultLookup, StoredNodeResult, StoredValue};
+use crate::node::{Content, Kind, Lookup, ResultLookup, StoredResult, StoredValue};
 use crate::quorum::acquire::request::Completion;
 use crate::quorum::release::LateWait;
 use crate::quorum::{
@@ -52,9 +52,8 @@ impl Grant {
         };
         let since = self.quorum.runtime.since(self.sent);
         let mut written = self.write(found.content, found.left.saturating_sub(since));
-        Err(NotAcquired::Done(StoredValue::Result(
-            written.confirmed().await?,
-        )))
+        let chosen = written.confirmed().await?;
+        Err(NotAcquired::Done(StoredValue::Result(chosen)))
     }
 
     /// Releases the lock, and proposes `content` as the result under this grant's fencing token.
@@ -80,8 +79,8 @@ impl Grant {
         }
     }
 
-    fn proposal(&self, content: Arc<Content>, left: Duration) -> StoredNodeResult {
-        StoredNodeResult {
+    fn proposal(&self, content: Arc<Content>, left: Duration) -> StoredResult {
+        StoredResult {
             token: self.fencing_token().unwrap_or(0),
             content,
             left,
@@ -122,13 +121,13 @@ impl Grant {
 
 /// A result that was sent to all nodes.
 struct SentResult {
-    result: StoredNodeResult,
+    result: StoredResult,
     release: Release,
     late_wait: Option<LateWait>,
 }
 
 impl SentResult {
-    async fn confirmed(&mut self) -> Result<StoredNodeResult, LockError> {
+    async fn confirmed(&mut self) -> Result<StoredResult, LockError> {
         if let Some(late_wait) = self.late_wait.take() {
             late_wait.run().await;
         }
@@ -162,7 +161,7 @@ impl Storing {
     /// # Errors
     ///
     /// Returns this function's own result if none was chosen within one TTL, or before the manager stopped.
-    pub(crate) async fn chosen(&mut self) -> Result<StoredNodeResult, StoredNodeResult> {
+    pub(crate) async fn chosen(&mut self) -> Result<StoredResult, StoredResult> {
         let mut may_have_locks = true;
         let chosen = timeout(self.request.ttl, async {
             if let Ok(chosen) = self.first.confirmed().await {
@@ -185,14 +184,14 @@ impl Storing {
 
     /// Releases the lock on the nodes that kept it after rejecting the result. This release also carries a result, so
     /// that it cannot free a lock before an earlier release has stored one.
-    fn free_kept_locks(&self, chosen: Option<&StoredNodeResult>) {
+    fn free_kept_locks(&self, chosen: Option<&StoredResult>) {
         if self.request.held_as().is_some()
             && let Ok(mut grant) = Grant::new(&self.quorum, &self.request)
         {
             self.first.release.supersede();
             grant.owner.sent_to.fill();
             grant.was_granted = true;
-            grant.store_on_release(StoredValue::Result(StoredNodeResult {
+            grant.store_on_release(StoredValue::Result(StoredResult {
                 is_chosen: chosen.is_some(),
                 keeps_lock: false,
                 ..chosen.unwrap_or(&self.first.result).clone()
@@ -200,7 +199,7 @@ impl Storing {
         }
     }
 
-    async fn propose_again(&mut self) -> Option<StoredNodeResult> {
+    async fn propose_again(&mut self) -> Option<StoredResult> {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         while self.quorum.lifecycle.accepts(self.request.origin) {
             if let Ok(chosen) | Err(NotAcquired::Done(StoredValue::Result(chosen))) =
@@ -218,8 +217,8 @@ impl Storing {
         None
     }
 
-    async fn propose(&mut self) -> Result<StoredNodeResult, NotAcquired> {
-        let StoredNodeResult { content, left, .. } = &self.first.result;
+    async fn propose(&mut self) -> Result<StoredResult, NotAcquired> {
+        let StoredResult { content, left, .. } = &self.first.result;
         let attempt = self
             .quorum
             .attempt(&self.request, Strategy::AllAtOnce)

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use super::{Found, records};
 use crate::error::LockError;
 use crate::node::{
-    Answer, Lookup, LookupLimit, ResultLookup, StoredNodeResult, StoredValue, TOKEN_LIMIT,
+    Answer, Lookup, LookupLimit, ResultLookup, StoredResult, StoredValue, TOKEN_LIMIT,
 };
 use crate::quorum::acquire::round::Round;
 use crate::quorum::fencing::MAX_FENCE_ROUNDS;
@@ -100,14 +100,14 @@ impl Quorum {
 }
 
 /// Returns the result that a majority stores under the same fencing token, unless it was cleared or is being cleared.
-pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<StoredNodeResult> {
+pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<StoredResult> {
     let results = records(replies).filter_map(StoredValue::result);
-    let is_chosen = |result: &&StoredNodeResult| {
+    let is_chosen = |result: &&StoredResult| {
         let same = results.clone().filter(|other| other.token == result.token);
         same.count() >= majority(replies.len())
     };
-    let chosen = StoredNodeResult::latest(results.clone().filter(is_chosen))?;
-    (!chosen.was_cleared() && result_lookup != ResultLookup::Clear).then(|| StoredNodeResult {
+    let chosen = StoredResult::latest(results.clone().filter(is_chosen))?;
+    (!chosen.was_cleared() && result_lookup != ResultLookup::Clear).then(|| StoredResult {
         is_chosen: true,
         ..chosen.clone()
     })
@@ -146,7 +146,7 @@ pub(super) async fn prepare(
     } else {
         ResultLookup::IgnoreResult
     };
-    let mut found: Option<StoredNodeResult> = None;
+    let mut found: Option<StoredResult> = None;
     for _ in 0..MAX_FENCE_ROUNDS {
         let stored = round.read(|replies| {
             found = last_result(found.as_ref(), replies, result_lookup);
@@ -211,14 +211,14 @@ fn may_settle(replies: &[Reply]) -> bool {
 ///
 /// For [`ResultLookup::Clear`], it is given the longest TTL of all these results, because the clearing must outlive them.
 fn last_result(
-    earlier: Option<&StoredNodeResult>,
+    earlier: Option<&StoredResult>,
     replies: &[Reply],
     result_lookup: ResultLookup,
-) -> Option<StoredNodeResult> {
+) -> Option<StoredResult> {
     let results = records(replies)
         .filter_map(StoredValue::result)
         .chain(earlier);
-    let mut last = StoredNodeResult::latest(results.clone())?.clone();
+    let mut last = StoredResult::latest(results.clone())?.clone();
     if result_lookup == ResultLookup::Clear {
         last.left = results.map(|result| result.left).max()?;
     }

@@ -15,7 +15,7 @@ use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
-    Content, Fence, Kind, Order, Record, RecordValidity, StoredNodeResult, StoredRecord,
+    Content, Fence, Kind, Order, Record, RecordValidity, StoredRecord, StoredResult,
 };
 
 const KEY: &str = "k";
@@ -78,7 +78,7 @@ fn record() -> impl Strategy<Value = Record> {
     )
 }
 
-fn result() -> impl Strategy<Value = StoredNodeResult> {
+fn result() -> impl Strategy<Value = StoredResult> {
     let kind = select(&[Kind::Value, Kind::NoValue, Kind::Cleared]);
     let content = (kind, option::of("[0-9a-f]{64}"), vec(any::<u8>(), 0..4)).prop_map(
         |(kind, request, payload)| Content {
@@ -88,7 +88,7 @@ fn result() -> impl Strategy<Value = StoredNodeResult> {
         },
     );
     (1..6_u64, content.prop_map(Arc::new), hours(), 0..3).prop_map(
-        |(token, content, left, mode)| StoredNodeResult {
+        |(token, content, left, mode)| StoredResult {
             token,
             content,
             left,

@@ -9,8 +9,8 @@ use crate::node::redis::cluster::Servers;
 use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
 use crate::node::{
-    Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredNodeResult,
-    StoredRecord,
+    Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredRecord,
+    StoredResult,
 };
 
 /// Reads a lock's holder, and whether the server that stores the lock is excluded from voting.
@@ -57,7 +57,7 @@ pub(in crate::node::redis) async fn all(
         let record = Arc::new(Record::read(text).ok()?);
         Some(StoredRecord { record, left })
     });
-    let result = parse_stored(&ask(&keys::result(key)).await?, StoredNodeResult::read);
+    let result = parse_stored(&ask(&keys::result(key)).await?, StoredResult::read);
     let mark = parse_stored(&ask(&keys::mark(key)).await?, |text, left| {
         Some(StoredMark::read(text, left))
     });

@@ -2,7 +2,8 @@
 
 use redis::Value;
 
-use crate::node::Token;
+use crate::node::redis::connection::not_redis;
+use crate::node::{Answer, NodeError, Token};
 use crate::token::FORCED;
 
 /// What a script adds to a numeric response that would not show a missing lock by itself.
@@ -24,45 +25,31 @@ pub(in crate::node::redis) fn renewal_missed_lock(response: &Value, token: &Toke
 }
 
 /// What a server has done for a release.
-#[derive(Clone, Copy, Debug)]
 pub(in crate::node::redis) struct ReleaseResponse {
-    pub(in crate::node::redis) outcome: ReleaseOutcome,
+    /// Whether the lock was released, and whether other processes wait for it.
+    pub(crate) answer: Result<Answer, NodeError>,
+    /// Whether the server was too full for a result's value, and has stored the result without it.
+    pub(crate) dropped_value: bool,
     /// Whether the server had neither the caller's lock nor its tombstone.
-    pub(in crate::node::redis) missed_lock: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(in crate::node::redis) enum ReleaseOutcome {
-    /// The lock is not the caller's, or the value that the release carried was rejected.
-    NotOurs,
-    Released {
-        /// Whether the release has also deleted a list of waiters.
-        others_wait: bool,
-        /// Whether the server was too full for a result's value, and has stored the result without it.
-        dropped_value: bool,
-    },
-    /// No script returns this code for such a request.
-    Invalid,
+    pub(crate) missed_lock: bool,
 }
 
 impl ReleaseResponse {
     /// Decodes the response of a release script. `stores` is whether the release carried a last-run record or a result.
-    pub(in crate::node::redis) fn of_script(code: i64, stores: bool) -> Self {
+    pub(crate) fn of_script(code: i64, stores: bool) -> Self {
         let is_flagged = code >= MISSING;
         let code = if is_flagged { code - MISSING } else { code };
-        let released = |others_wait, dropped_value| ReleaseOutcome::Released {
-            others_wait,
-            dropped_value,
+        let (answer, dropped_value) = match code {
+            0 => (Ok(Answer::NotOurs), false),
+            1 => (Ok(Answer::Released { others_wait: false }), false),
+            2 => (Ok(Answer::Released { others_wait: true }), false),
+            3 if stores => (Ok(Answer::Released { others_wait: false }), true),
+            4 if stores => (Ok(Answer::Released { others_wait: true }), true),
+            _ => (Err(not_redis()), false),
         };
         Self {
-            outcome: match code {
-                0 => ReleaseOutcome::NotOurs,
-                1 => released(false, false),
-                2 => released(true, false),
-                3 if stores => released(false, true),
-                4 if stores => released(true, true),
-                _ => ReleaseOutcome::Invalid,
-            },
+            answer,
+            dropped_value,
             // `release.lua` needs no flag, because a missing lock is its only reason to return 0.
             missed_lock: is_flagged || code == 0 && !stores,
         }
@@ -70,19 +57,17 @@ impl ReleaseResponse {
 
     /// Decodes the responses to `DELEX` or `DELIFEQ`, and to the `DEL` of the list of waiters. Returns `None` if the
     /// lock was not deleted. The script must then follow, because only it deletes the tombstone of a forced release.
-    pub(in crate::node::redis) fn of_native(lock: &Value, waiters: &Value) -> Option<Self> {
-        let outcome = ReleaseOutcome::Released {
-            others_wait: *waiters == Value::Int(1),
-            dropped_value: false,
-        };
+    pub(crate) fn of_native(lock: &Value, waiters: &Value) -> Option<Self> {
+        let others_wait = *waiters == Value::Int(1);
         (*lock == Value::Int(1)).then_some(Self {
-            outcome,
+            answer: Ok(Answer::Released { others_wait }),
+            dropped_value: false,
             missed_lock: false,
         })
     }
 
     /// Whether these responses prove that nothing is left to release. Only a native release has a `first` one.
-    pub(in crate::node::redis) fn is_complete(first: Option<&Value>, last: &Value) -> bool {
+    pub(crate) fn is_complete(first: Option<&Value>, last: &Value) -> bool {
         match first {
             Some(lock) => Self::of_native(lock, last).is_some(),
             None => matches!(last, Value::Int(_)),

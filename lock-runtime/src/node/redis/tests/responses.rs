@@ -4,7 +4,7 @@ use super::*;
 use crate::node::redis::commands::NATIVE_RELEASE;
 use crate::node::redis::connection::NOT_REDIS;
 use crate::node::testing::ask_if_missing;
-use crate::node::{Content, Kind, Ownership, StoredNodeResult, StoredValue};
+use crate::node::{Content, Kind, Ownership, StoredResult, StoredValue};
 
 const TTL: Duration = Duration::from_secs(30);
 
@@ -30,7 +30,7 @@ fn release_with_result(owner: &Arc<Ownership>) -> Arc<NodeCommand> {
         keep: None,
         was_held: true,
         is_retry: false,
-        record: Some(StoredValue::Result(StoredNodeResult {
+        record: Some(StoredValue::Result(StoredResult {
             token: 1,
             content: Arc::new(content),
             left: TTL,

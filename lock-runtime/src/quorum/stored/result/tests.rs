@@ -50,7 +50,7 @@ fn result(token: u64, left: Duration) -> StoredValue {
         request_hash: None,
         payload: token.to_string().into_bytes().into(),
     };
-    StoredValue::Result(StoredNodeResult {
+    StoredValue::Result(StoredResult {
         token,
         content: Arc::new(content),
         left,
@@ -104,7 +104,8 @@ async fn needs_release(loses_first_answer: bool) -> bool {
     let node = node();
     store(&node, result(1, HOUR)).await;
     let round = Round::new(&quorum(&[&node]), &request()).unwrap();
-    assert!(!round.ask_one(0).await);
+    round.ask_one(0).await;
+    assert!(matches!(round.reply(0), Some(Ok(Answer::Done(_)))));
     if loses_first_answer {
         round
             .replies
@@ -128,7 +129,7 @@ async fn a_node_that_may_have_granted_an_earlier_request_gets_a_release() {
 
 /// Retries a result on two nodes that have lost its fencing token. One of them has another result under `other_token`.
 /// Returns the first proposal and the chosen result.
-async fn retry_next_to(other_token: fn(u64) -> u64) -> (StoredNodeResult, StoredNodeResult) {
+async fn retry_next_to(other_token: fn(u64) -> u64) -> (StoredResult, StoredResult) {
     let first = quorum(&[&node(), &node(), &unavailable()]);
     let grant = first
         .attempt(&request(), Strategy::AllAtOnce)
