@@ -111,7 +111,7 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Step 1. The first attempt also checks whether other processes are waiting.
+    /// Chooses how to contact the nodes (step 1). The first attempt also checks whether other processes are waiting.
     fn choose_strategy(&self, watch: &mut ReleaseWatch, is_first: bool, is_last: bool) -> Strategy {
         if is_first {
             let others = &self.caller.acquirer.quorum.other_processes;
@@ -125,7 +125,7 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Step 2. Only a first attempt may do so.
+    /// Whether the first attempt may request several keys in parallel (step 2).
     fn may_request_in_parallel(&self, watch: &ReleaseWatch) -> bool {
         let quorum = &self.caller.acquirer.quorum;
         self.turns.len() > 1
@@ -134,7 +134,7 @@ impl<'a> Locks<'a> {
             && !quorum.is_overloaded(&self.caller.options.first_key())
     }
 
-    /// Step 4. Returns an error if the call must end without another attempt.
+    /// Handles a failed attempt (step 4). Returns an error if the call must end without another attempt.
     async fn handle_failure(
         &mut self,
         mut error: LockError,
@@ -211,7 +211,7 @@ impl<'a> Locks<'a> {
         }
     }
 
-    /// Step 3. Acquires the locks. If one fails, the others are released.
+    /// Acquires the locks (step 3). If one fails, the others are released.
     async fn acquire_all(
         &self,
         strategy: Strategy,

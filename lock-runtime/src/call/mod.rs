@@ -1,6 +1,6 @@
 //! The steps of a call, shared by the attribute and the builder API. This file defines their order:
 //!
-//! 1. [Acquire](start) the lock. The nodes may instead report that the work is already done.
+//! 1. [Start](start): check the options and acquire the lock. The nodes may instead report that the work is already done.
 //! 2. Check with the [`Outcome`] whether the work is already done. During a [database outage](database_outage), first
 //!    wait for the database without the lock.
 //! 3. Run the [body], in a separate [task] if necessary.
@@ -298,9 +298,11 @@ impl Guard {
         let deletes_marks = matches!(stored, Ok(Success::Committed)) && lease.has_requested_mark();
         let mut chosen = None;
         match &mut stored {
-            Ok(_) if !is_success => self.record_failure(),
+            Ok(Success::ForNodes(_)) if !is_success => self.record_failure(),
             Ok(Success::ForNodes(result)) => chosen = self.record_success(result.take()),
-            Ok(_) => drop(self.record_success(None)),
+            Ok(Success::Committed | Success::Superseded(_) | Success::Unconfirmed) => {
+                self.record_success(None);
+            }
             Err(_) => {}
         }
         self.release(deletes_marks).await;

@@ -1,6 +1,6 @@
 //! Jobs: functions that succeed once for each due time, period or tick.
 //!
-//! `quorum/stored/job_round.rs` describes how the nodes agree on a job's last-run record.
+//! `quorum/stored/record.rs` describes how a job's last-run record is written, and `job_round.rs` how it is found.
 
 pub(crate) mod call;
 #[cfg(feature = "cron")]

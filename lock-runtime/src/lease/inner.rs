@@ -377,13 +377,12 @@ impl LeaseInner {
 
     /// Stores the result with the release of its lock. Any other locks are released when `state` is dropped.
     fn release_with_result(&self, state: &mut State, result: FreshResult, is_held: bool) {
-        let Some((turn, mut grant)) = state.grants.pop() else {
-            return;
-        };
-        // The result's retries are timed by the lock's expiry, which each renewal has moved.
-        grant.sent = state.confirmed_at.unwrap_or(grant.sent);
-        grant.released_by = is_held.then(|| self.tenure.clone());
-        result.store(self, turn, grant, is_held);
+        if let Some((turn, mut grant)) = state.grants.pop() {
+            // The result's retries are timed by the lock's expiry, which each renewal has moved.
+            grant.sent = state.confirmed_at.unwrap_or(grant.sent);
+            grant.released_by = is_held.then(|| self.tenure.clone());
+            result.store(self, turn, grant, is_held);
+        }
     }
 
     /// Releases or hands over each lock, with a last-run record if a job has succeeded.

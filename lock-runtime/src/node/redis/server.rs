@@ -298,10 +298,10 @@ impl Server {
     ) -> Result<Vec<Result<Value, NodeError>>, NodeError> {
         let answers = self.connection.send_all(commands).await;
         let answers = answers.map_err(|error| connection_error(&error))?;
-        let refused = |error| self.handle_server_error(&error);
+        let handle = |error| self.handle_server_error(&error);
         Ok(answers
             .into_iter()
-            .map(|answer| answer.extract_error().map_err(refused))
+            .map(|answer| answer.extract_error().map_err(handle))
             .collect())
     }
 

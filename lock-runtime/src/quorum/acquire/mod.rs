@@ -4,7 +4,8 @@
 //! handle contention, startup and overload.
 //!
 //! A request can carry a [`Lookup`], with which the nodes first check whether the work is already done. Its steps are
-//! in [`stored`](super::stored). A plain lock has none, so skip every branch with a lookup on a first reading.
+//! in [`stored`](super::stored). A plain lock has none, and therefore no oversized response. Nor is it a
+//! [`Completion`](request::Completion), which may already hold its lock. Skip those branches on a first reading.
 
 mod contention;
 mod probe;

@@ -24,10 +24,9 @@ pub(in crate::quorum) struct Round {
 impl Round {
     /// Creates a round without sending anything. The lease's validity is measured from now.
     pub(crate) fn new(quorum: &Arc<Quorum>, request: &AcquireRequest) -> Result<Self, LockError> {
-        let key = &request.key;
         let grant = Grant::new(quorum, request).map_err(|error| {
             let reason = format!("cannot create a random owner token: {error}");
-            LockError::no_quorum(key, reason, Vec::new())
+            LockError::no_quorum(&request.key, reason, Vec::new())
         })?;
         if let Some(remaining) = &request.remaining {
             grant.owner.remaining.get_or_init(|| Arc::clone(remaining));
@@ -37,7 +36,7 @@ impl Round {
         }
         // Check only after the grant has been counted, or a concurrent shutdown could miss it.
         if !quorum.lifecycle.accepts(request.origin) {
-            return Err(LockError::shutting_down(key));
+            return Err(LockError::shutting_down(&request.key));
         }
         Ok(Self {
             grant,

@@ -7,7 +7,7 @@ use crate::node::StoredValue;
 
 #[derive(Debug)]
 pub(in crate::quorum) struct Success {
-    /// The record, with its TTL measured from `at`.
+    /// The value, with its TTL measured from `at`.
     pub(super) value: StoredValue,
     at: Instant,
     is_chosen: AtomicBool,
@@ -33,7 +33,7 @@ impl Success {
         self.value.result().is_some_and(|result| !result.is_chosen)
     }
 
-    /// Returns the record with its TTL measured from `now`, or `None` for a last-run record that has expired.
+    /// Returns the value with its TTL measured from `now`, or `None` for a last-run record that has expired.
     pub(super) fn value(&self, now: Instant) -> Option<StoredValue> {
         let mut value = self.value.clone();
         if let StoredValue::Result(result) = &mut value {

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Found, records};
+use super::{Found, values};
 use crate::error::LockError;
 use crate::node::{
     Action, Answer, Job, NodeCommand, Ownership, Record, RecordValidity, StoredRecord, StoredValue,
@@ -89,6 +89,6 @@ fn job_votes(replies: &[Reply]) -> impl Iterator<Item = JobVote> + Clone {
 
 /// The fencing token of the last clearing, and the last run after it.
 fn last_run(replies: &[Reply]) -> (u64, Option<StoredRecord>) {
-    let (cleared, last) = latest(records(replies).filter_map(StoredValue::run));
+    let (cleared, last) = latest(values(replies).filter_map(StoredValue::run));
     (cleared, last.cloned())
 }

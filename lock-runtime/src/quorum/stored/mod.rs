@@ -36,6 +36,6 @@ pub(crate) enum Found {
     },
 }
 
-fn records(replies: &[Reply]) -> impl Iterator<Item = &StoredValue> + Clone {
+fn values(replies: &[Reply]) -> impl Iterator<Item = &StoredValue> + Clone {
     replies.iter().flatten().flatten().filter_map(Answer::value)
 }

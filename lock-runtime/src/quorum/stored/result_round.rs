@@ -4,11 +4,15 @@
 //! release is the accept phase. A node that has a result returns it instead of granting the lock.
 //!
 //! 1. **A result is [`chosen`]** once a majority has it under the same token. The caller returns it without the lock.
-//! 2. **If only some nodes have a result**, the caller requests the lock regardless: [`ask_to_settle`].
+//! 2. **If only some nodes have a result**, and no other caller blocks a majority, the caller requests the lock
+//!    regardless: [`ask_to_settle`].
 //! 3. **A granted round ensures that a majority has accepted its token**, and finds the latest result: [`prepare`].
 //! 4. **A caller that finds a result does not run its function.** Instead, it *settles* the result by writing it back
 //!    under its own token: [`Quorum::acquire_and_settle`]. Otherwise the function runs, and [`result`](super::result)
-//!    stores its value with the release.
+//!    stores its value with the release. A caller without a fencing token cannot settle, so it retries with one.
+//!
+//! A caller that may store a new result also [reserves memory](super::reserved_memory) for it, and a node without that
+//! room responds with `Full`.
 //!
 //! Reading a chosen result takes one round trip, or two if it exceeds 1 KiB ([`Quorum::acquire_or_agree`]). Renewals
 //! share the connection, so a manager limits concurrent reads of large results to 256 KiB per
@@ -16,7 +20,7 @@
 
 use std::sync::Arc;
 
-use super::{Found, records};
+use super::{Found, values};
 use crate::error::LockError;
 use crate::node::{
     Answer, Lookup, LookupLimit, ResultLookup, StoredResult, StoredValue, TOKEN_LIMIT,
@@ -71,6 +75,7 @@ impl Quorum {
         request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
+        // A call that stores its result on the nodes asks for no room at first. The reservation determines the amount.
         let stores = request.lookup == Some(Lookup::Result(ResultLookup::First { room: Some(0) }));
         let (reservation, room) = stores
             .then(|| self.reserved_memory.reserve(self.runtime.now()))
@@ -101,7 +106,7 @@ impl Quorum {
 
 /// Returns the result that a majority stores under the same fencing token, unless it was cleared or is being cleared.
 pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<StoredResult> {
-    let results = records(replies).filter_map(StoredValue::result);
+    let results = values(replies).filter_map(StoredValue::result);
     let is_chosen = |result: &&StoredResult| {
         let same = results.clone().filter(|other| other.token == result.token);
         same.count() >= majority(replies.len())
@@ -215,7 +220,7 @@ fn last_result(
     replies: &[Reply],
     result_lookup: ResultLookup,
 ) -> Option<StoredResult> {
-    let results = records(replies)
+    let results = values(replies)
         .filter_map(StoredValue::result)
         .chain(earlier);
     let mut last = StoredResult::latest(results.clone())?.clone();

@@ -129,7 +129,7 @@ impl InFlight {
 
     /// Returns the error if it was the only response to the handshake. A server that rejects a connection sends a
     /// single error, however many commands it received.
-    pub(super) fn server_error(&self) -> Option<RedisError> {
+    pub(super) fn handshake_error(&self) -> Option<RedisError> {
         match &*self.answers {
             [only] if self.is_handshake => only.clone().extract_error().err(),
             _ => None,

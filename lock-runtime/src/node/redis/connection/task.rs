@@ -93,7 +93,7 @@ where
     fn poll_closed(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {
         let mut error = ready!(self.poll(context));
         if error.is_connection_dropped()
-            && let Some(reason) = self.in_flight.server_error()
+            && let Some(reason) = self.in_flight.handshake_error()
         {
             error = reason;
         }
