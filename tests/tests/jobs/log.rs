@@ -94,7 +94,8 @@ async fn a_success_counts_its_inner_jobs() {
         "job succeeded",
         &[&["DEBUG"], &["INFO", "inner_ran=1 inner_skipped=19"]],
     );
-    assert_eq!(logged("WARN"), [""; 0]);
+    assert_logged("inner job skipped", &[&["WARN"]]);
+    assert_eq!(logged("WARN").len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
