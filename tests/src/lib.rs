@@ -57,6 +57,8 @@ mod pages {
     struct PackageReadme;
     #[doc = include_str!("../../docs/cron.md")]
     struct Cron;
+    #[doc = include_str!("../../docs/deployment.md")]
+    struct Deployment;
     #[doc = include_str!("../../docs/recipes/billing.md")]
     struct Billing;
     #[doc = include_str!("../../docs/recipes/jobs.md")]

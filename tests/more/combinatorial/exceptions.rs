@@ -86,7 +86,10 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/transactions.md", "Limits"),
+        stated: (
+            "docs/transaction-details.md",
+            "When a transaction ends early",
+        ),
         rules: &[CommitsTwice],
         applies: |story| {
             // With `remember`, a marker stops the retry, unless something else happens during the call.
@@ -103,7 +106,10 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/transactions.md", "Limits"),
+        stated: (
+            "docs/transaction-details.md",
+            "When a transaction ends early",
+        ),
         rules: &[CommitsDespiteError],
         applies: |story| {
             story

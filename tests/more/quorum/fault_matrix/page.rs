@@ -29,7 +29,7 @@ fn page() -> String {
 - No call hangs, and no lock is left behind. The process recovers without a restart, as the last column shows.
 
 If a running server **deletes** a lock, the next renewal restores it. Until then, [two functions may run](guarantees.md#conditions-for-mutual-exclusion).
-*Reported* means that the holder [logs an error and counts a loss](guarantees.md#when-redis-loses-a-lock).
+*Reported* means that the holder [logs an error and counts a loss](guarantees.md#when-a-lock-vanishes-from-redis).
 
 *Connecting* means that the failure began before the process started. *Waiting* means that another caller holds the lock, and then releases it.
 

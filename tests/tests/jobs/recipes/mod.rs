@@ -14,6 +14,7 @@ fn the_pages_print_these_recipes() {
         include_str!("exclusive.rs"),
         include_str!("leader.rs"),
         include_str!("month.rs"),
+        include_str!("setting.rs"),
         include_str!("../../../more/jobs/recipes/tenants.rs"),
         include_str!("../../../more/jobs/recipes/mailing.rs"),
     ] {
@@ -79,6 +80,70 @@ mod cron {
         until("02 12:00").await;
         assert_eq!(begun(), ["02 02:00"]);
         assert_eq!(logged("job missed").len(), 2, "one line on each pod");
+    }
+}
+
+mod setting {
+    use crate::jobs::pods::{work as send_all_digests, *};
+    include!("setting.rs");
+
+    fn at(time: &str) -> Cron {
+        format!("{time} * * *").parse().unwrap()
+    }
+
+    fn follow(setting: &watch::Sender<Cron>) -> [LockManager; 2] {
+        start(|locks| tokio::spawn(follow_schedule(locks.clone(), setting.subscribe())))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_earlier_time_applies_at_once_and_outlasts_its_sender() {
+        let setting = watch::Sender::new(at("0 5"));
+        follow(&setting);
+        until("01 01:00").await;
+        setting.send_replace(at("0 2"));
+        until("01 12:00").await;
+        drop(setting);
+        until("02 12:00").await;
+        assert_eq!(begun(), ["01 02:00", "02 02:00"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_neither_cancels_nor_repeats_a_running_job() {
+        TAKES.set(MINUTE * 2);
+        let setting = watch::Sender::new(at("0 3"));
+        follow(&setting);
+        until("01 03:01").await;
+        setting.send_replace(at("30 2"));
+        until("01 12:00").await;
+        assert_eq!((begun(), SUCCESSES.get()), (vec!["01 03:00".into()], 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_that_outlasts_a_change_starts_again_after_a_panic_and_a_rollout() {
+        PANICS.set(1);
+        TAKES.set(MINUTE * 3);
+        let setting = watch::Sender::new(at("0 3"));
+        let old = follow(&setting);
+        until("01 03:01").await;
+        setting.send_replace(at("50 2"));
+        until("01 03:02").await;
+        follow(&setting);
+        stop(old).await;
+        until("01 12:00").await;
+        assert_eq!(begun(), ["01 03:00", "01 03:00", "01 03:02"]);
+        assert_eq!(SUCCESSES.get(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_later_time_runs_again_on_that_day_until_its_window_has_closed() {
+        let setting = watch::Sender::new(at("0 3"));
+        follow(&setting);
+        until("01 05:30").await;
+        setting.send_replace(at("0 5"));
+        until("01 08:01").await;
+        setting.send_replace(at("0 7"));
+        until("01 12:00").await;
+        assert_eq!(begun(), ["01 03:00", "01 05:30"]);
     }
 }
 
