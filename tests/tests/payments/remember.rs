@@ -174,6 +174,31 @@ async fn the_advice_for_a_renamed_field_replays_the_results_of_both_versions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_advice_for_a_changed_type_reads_both_forms() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Booking {
+        id: u64,
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Repaired {
+        Old(u64),
+        New(Booking),
+    }
+
+    let shop = Shop::new();
+    run!(shop.lock("old"), 1).unwrap();
+    run!(shop.lock("new"), Booking { id: 2 }).unwrap();
+    let error = run!(shop.lock("old"), Booking { id: 0 }).unwrap_err();
+    assert!(error.to_string().contains("#[serde(untagged)]"), "{error}");
+    let old = run!(shop.lock("old"), Repaired::Old(0)).unwrap();
+    assert_eq!(old.value, Repaired::Old(1));
+    let new = run!(shop.lock("new"), Repaired::Old(0)).unwrap();
+    assert_eq!(new.value, Repaired::New(Booking { id: 2 }));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_holder_that_lost_its_lock_returns_the_result_of_the_next_one() {
     let shop = Shop::new();
     let slow = shop.lock("k").extend(false).on_lost(OnLost::Continue);

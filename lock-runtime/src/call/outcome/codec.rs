@@ -101,7 +101,8 @@ impl<W, T> Replay for Codec<W, T> {
             Kind::Value => (self.decode)(self, &content.payload).map_err(|error| {
                 format!(
                     "{error}; make the type read old results: give a renamed field `#[serde(rename = \"old_name\")]`, \
-                     plus an `alias` if its new name was ever deployed, and use `default` only for a new field"
+                     plus an `alias` if its new name was ever deployed, and use `default` only for a new field; if the whole \
+                     type has changed, read both forms with a `#[serde(untagged)]` enum"
                 )
             }),
             Kind::NoValue | Kind::Cleared => Err(format!(
