@@ -11,12 +11,15 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
         "docs/payments.md",
-        &["README.md", "tests/orms/tests/orms/sqlx_test.rs"],
+        &[
+            "README.md",
+            "tests/more/transactions/recipes/debit.rs",
+            "tests/orms/tests/orms/sqlx_test.rs",
+        ],
     ),
     (
         "docs/payment-details.md",
         &[
-            "examples/services/wallet.rs",
             "tests/more/transactions/recipes/rent.rs",
             "tests/more/transactions/recipes/extended.rs",
         ],

@@ -97,6 +97,62 @@ mod entries {
     }
 }
 
+mod debits {
+    use super::*;
+    use futures_util::future::join_all;
+    use uuid::Uuid;
+    include!("debit.rs");
+
+    const BALANCE: &str = "SELECT cents FROM accounts";
+
+    async fn account_with_100_cents() -> (Postgres, PgPool) {
+        let (postgres, db) = start().await;
+        let page = include_str!("../../../../docs/payments.md");
+        postgres.query(block(page, "### What the key does not lock", "sql"));
+        postgres.query("CREATE TABLE accounts AS SELECT 7::bigint AS id, 100::bigint AS cents");
+        (postgres, db)
+    }
+
+    /// Retries, as a client does, while the call finds its lock busy or loses it to another one.
+    async fn until_decided(locks: LockManager, db: PgPool, key: u128) -> bool {
+        let deadline = std::time::Instant::now() + lock_tests::DEADLINE;
+        loop {
+            let call = debit(db.clone(), 7, Uuid::from_u128(key), 30);
+            match locks.scope(call).await {
+                Ok(paid) => return paid,
+                Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn replicas_without_a_shared_redis_neither_overdraw_nor_repeat() {
+        let (postgres, db) = account_with_100_cents().await;
+        let replica = |locks: LockManager| {
+            join_all((0..5).map(|key| until_decided(locks.clone(), db.clone(), key)))
+        };
+        let (first, second) = tokio::join!(replica(alone()), replica(LockManager::unavailable()));
+        assert_eq!(first, second);
+        assert_eq!(first.iter().filter(|paid| **paid).count(), 3);
+        assert_eq!(postgres.query(BALANCE), "10");
+    }
+
+    #[tokio::test]
+    async fn a_retry_never_gets_the_opposite_result() {
+        let (postgres, db) = account_with_100_cents().await;
+        let call =
+            |prefix, key| with_prefix(prefix).scope(debit(db.clone(), 7, Uuid::from_u128(key), 60));
+        assert!(call("", 1).await.unwrap());
+        assert!(!call("", 2).await.unwrap());
+        let is_duplicate = |error: anyhow::Error| error.to_string().contains("unique constraint");
+        assert!(call("shop:", 1).await.is_err_and(is_duplicate));
+        postgres.query("UPDATE accounts SET cents = 500");
+        assert!(!call("", 2).await.unwrap());
+        assert!(call("shop:", 2).await.is_err_and(is_duplicate));
+        assert_eq!(postgres.query(BALANCE), "500");
+    }
+}
+
 mod late_writes {
     use super::*;
     include!("ship.rs");
