@@ -28,3 +28,8 @@ pub mod report;
 pub mod results;
 pub mod sale;
 pub mod servers;
+/// The part of the library that `ranking` imports.
+#[path = "../../lock-runtime/src/util"]
+mod util {
+    pub(crate) mod hash;
+}
