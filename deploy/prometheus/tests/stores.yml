@@ -90,7 +90,48 @@ tests:
       - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
       - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "12x12"}
     alert_rule_test:
-      - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
+      - {alertname: LockStoresDiffer, eval_time: 1m45s, exp_alerts: []}
+      - {alertname: LockStoresDiffer, eval_time: 2m, exp_alerts: *stores_differ}
+
+  - name: one address leads to two servers, with a scrape every minute
+    interval: 1m
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x5"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "12x5"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m, exp_alerts: *stores_differ}
+      - {alertname: LockStoresDiffer, eval_time: 4m45s, exp_alerts: *stores_differ}
+
+  - name: one address leads to two servers, while a rollout replaces the processes
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x4 stale"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "12x4 stale"}
+      - {series: 'lock_node_id{job="payments", instance="c", lock_node="n1"}', values: "_x4 11x8"}
+      - {series: 'lock_node_id{job="payments", instance="d", lock_node="n1"}', values: "_x4 12x8"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m, exp_alerts: *stores_differ}
+
+  - name: one of three addresses leads to two servers
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n3"}', values: "13x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n3"}', values: "14x12"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m, exp_alerts: *stores_differ}
+
+  - name: all processes stop and start on another server at once, which is a false alarm
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 _x2 stale"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "_x4 12x8"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 1m15s, exp_alerts: *stores_differ}
+      - {alertname: LockStoresDiffer, eval_time: 1m30s, exp_alerts: []}
 
   - name: two environments share the labels job and namespace, which is a false alarm
     interval: 15s
@@ -164,6 +205,45 @@ tests:
     alert_rule_test:
       - {alertname: LockStoresDiffer, eval_time: 1m, exp_alerts: []}
       - {alertname: LockStoresDiffer, eval_time: 1m15s, exp_alerts: []}
+
+  - name: an address moves to a promoted server, and an idle process follows later
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 12x24"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x5 12x22"}
+    promql_expr_test: &never_pages
+      - expr: count_over_time(ALERTS{alertname="LockStoresDiffer", alertstate="firing"}[7m])
+        eval_time: 6m
+        exp_samples: []
+
+  - name: a proxy keeps its clients through a failover, and a new process starts
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x5 12x22"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "_x4 12x24"}
+    promql_expr_test: *never_pages
+
+  - name: the only server restarts while a process leaves, as in a node drain
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 _x2 stale"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x3 12x24"}
+    promql_expr_test: *never_pages
+
+  - name: Prometheus restarts too, so the process that left has no stale marker
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x3 _ 12x24"}
+    promql_expr_test: *never_pages
+
+  - name: a failover is seen by scrapes that are spread over the interval
+    interval: 5s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11 _ _ 11 _ _ 12 _ _ 12 _ _ 12 _ _ 12x60"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "_ 11 _ _ 11 _ _ 11 _ _ 12 _ _ 12 _ 12x60"}
+      - {series: 'lock_node_id{job="payments", instance="c", lock_node="n1"}', values: "_ _ 11 _ _ 11 _ _ 11 _ _ 12 _ _ 12 12x60"}
+    promql_expr_test: *never_pages
 
   - name: each process has the same two managers
     interval: 15s

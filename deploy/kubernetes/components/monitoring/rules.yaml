@@ -53,6 +53,18 @@ spec:
                 unless on (namespace, job, instance) lock_node_id == 0
               )
             ) > 1
+            and on (namespace, job) (
+              (
+                count by (namespace, job, lock_node, prefix, db) (lock_node_id >= 0)
+                < on (namespace, job) group_left ()
+                count by (namespace, job) (group by (namespace, job, instance) (lock_node_id >= 0))
+              )
+              or
+              count_over_time((
+                min by (namespace, job, lock_node, prefix, db) (last_over_time(lock_node_id[75s]) > 0)
+                != max by (namespace, job, lock_node, prefix, db) (last_over_time(lock_node_id[75s]))
+              )[2m:15s]) >= 8
+            )
           for: 15s
           labels:
             severity: page
