@@ -5,6 +5,7 @@ mod call_metrics;
 mod docs_tables;
 mod endings;
 mod metrics_recorder;
+mod node_id;
 mod node_metrics;
 mod payments;
 mod reentrancy;
