@@ -136,3 +136,37 @@ fn a_body_that_only_waits_for_its_release_is_not_reported() {
     drop(runtime);
     assert_eq!(reports(), [""; 0]);
 }
+
+/// Thread-locals are destroyed in reverse order, so the subscriber's is gone when the runtime drops the body. Each log
+/// line then panics, and the report must not add a second panic to the body's.
+#[test]
+fn a_runtime_in_a_thread_local_does_not_abort_the_process() {
+    thread_local!(static RUNTIME: Runtime = paused_runtime());
+
+    struct LogsOnDrop;
+
+    impl Drop for LogsOnDrop {
+        fn drop(&mut self) {
+            tracing::info!("dropped");
+        }
+    }
+
+    lock_tests::require_own_process();
+    tracing_subscriber::fmt().init();
+    let start_body = async {
+        let locks = alone();
+        let call = locks.lock("k").finish_on_cancel().run(async |_| {
+            let _guard = LogsOnDrop;
+            tracing::info!("this line creates the subscriber's thread-local");
+            pending::<()>().await;
+        });
+        timeout(SECOND, call).await.unwrap_err();
+        locks
+    };
+    let thread = std::thread::spawn(|| {
+        // Create tracing's own thread-local first, so that it outlives the runtime and still dispatches the report.
+        tracing::dispatcher::with_default(&tracing::Dispatch::default(), || {});
+        RUNTIME.with(|runtime| runtime.block_on(start_body))
+    });
+    assert_eq!(thread.join().unwrap().stats().failed_without_caller, 1);
+}
