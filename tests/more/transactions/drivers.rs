@@ -118,6 +118,30 @@ macro_rules! tests {
             }
 
             #[tokio::test]
+            async fn a_cancelled_begin_is_rolled_back_once() {
+                use lock_runtime::transaction::{Database, Session};
+
+                let postgres = Postgres::start();
+                let pool = <Sqlx as lock_tests::drivers::Driver>::pool(&postgres.url(), 1).await;
+                let mut session = Database::connect(&pool).await.unwrap();
+                // The advisory lock keeps the statement pending until it is cancelled.
+                let other = $sqlx::PgPool::connect(&postgres.url()).await.unwrap();
+                let hold = $sqlx::raw_sql("SELECT pg_advisory_lock(1)");
+                hold.execute(&other).await.unwrap();
+                let begin = session.begin("BEGIN; SELECT pg_advisory_xact_lock(1)");
+                assert!(lock_tests::dropped_after(1, begin).await.is_none());
+                drop(session);
+                other.close().await;
+
+                // The same connection is back, and a savepoint fails because it has no transaction.
+                let outside = $sqlx::raw_sql("SAVEPOINT probe").execute(&pool).await;
+                let error = outside.unwrap_err().to_string();
+                assert!(error.contains("only be used in transaction"), "{error}");
+                let log = postgres.log();
+                assert!(!log.contains("no transaction in progress"), "{log}");
+            }
+
+            #[tokio::test]
             async fn sqlite_commits_once() {
                 $sqlx::any::install_default_drivers();
                 let directory = tempfile::tempdir().unwrap();
