@@ -6,6 +6,7 @@ mod outage;
 mod rule;
 mod runtime_end;
 mod support;
+mod table;
 mod ticks;
 
 use support::*;

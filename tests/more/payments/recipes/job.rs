@@ -1,6 +1,6 @@
 //! The job finishes payments whose clients never retry. A person resolves those that it cannot.
 
-use crate::payments::provider::id;
+use crate::payments::provider::{http, id};
 use crate::payments::service::Backend;
 use lock_tests::http::ask;
 use lock_tests::port::ReservedPort;
@@ -45,6 +45,34 @@ async fn it_gives_up_what_has_not_begun_and_tries_again_within_a_minute_after_a_
     backend
         .assert_paid_once("3:charged", Some((200, booked)))
         .await;
+}
+
+#[tokio::test]
+async fn charges_are_booked_although_a_schema_tool_has_dropped_their_markers() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let process = service.start().await;
+    let payments = ["2:with-key", "3:without-key"];
+    backend.provider.lose_answers(true);
+    for payment in payments.into_iter().chain(["2:rejected"]) {
+        assert_eq!(service.status(payment, 500).await, Some(500));
+    }
+    drop(process);
+    backend.postgres.query("DROP TABLE lock_claims_v1");
+    backend.provider.lose_answers(false);
+    let _process = service.start().await;
+
+    // The resend looks like a first request, so its rejection must not become a decline.
+    let rejection = http("422 Token already used", "");
+    backend.provider.answer_with(Some(rejection));
+    let response = service.retry("2:rejected").await;
+    backend.assert_paid_once("2:rejected", response).await;
+
+    backend.let_minutes_pass(2).await;
+    for payment in payments {
+        let booked = backend.until_closed(payment).await;
+        backend.assert_paid_once(payment, Some((200, booked))).await;
+    }
 }
 
 /// The row is young again, as for a call that was slow between its row and its charge.

@@ -1,0 +1,25 @@
+//! `create_table` logs a new table, because an operator must learn that the old one was dropped.
+
+use super::support::*;
+use futures_util::future::try_join_all;
+use lock_tests::logs;
+
+#[tokio::test]
+async fn only_the_call_that_creates_the_table_logs_it() {
+    logs::capture();
+    let lines = || {
+        let line = "INFO message=created the table lock_claims_v1";
+        logs::captured().matches(line).count()
+    };
+    let (postgres, db) = start().await;
+    create_table(&db).await.unwrap();
+    assert_eq!(lines(), 1);
+
+    postgres.query("DROP TABLE lock_claims_v1");
+    let replicas = try_join_all((0..8).map(|_| create_table(&db)));
+    replicas.await.unwrap();
+    assert_eq!(lines(), 2);
+
+    create_table(&sqlite().await).await.unwrap();
+    assert_eq!(lines(), 3);
+}
