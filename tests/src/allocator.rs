@@ -1,4 +1,5 @@
-//! Measures the heap usage of a program whose global allocator is [`Counted`].
+//! Measures the heap usage of a program whose global allocator is [`Counted`], and can interrupt a thread at an
+//! allocation.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -8,6 +9,12 @@ static LIVE_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
+    static INTERRUPTION: Cell<(usize, fn())> = const { Cell::new((0, || {})) };
+}
+
+/// Calls `hook` during this thread's `nth` allocation from now, to simulate preemption there. Zero cancels the call.
+pub fn interrupt_at(nth: usize, hook: fn()) {
+    INTERRUPTION.set((allocations() + nth, hook));
 }
 
 /// Returns how many times this thread has allocated or reallocated memory.
@@ -34,6 +41,10 @@ unsafe impl GlobalAlloc for Counted {
         if !block.is_null() {
             ALLOCATIONS.set(ALLOCATIONS.get() + 1);
             LIVE_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+            let (at, hook) = INTERRUPTION.get();
+            if at == allocations() {
+                hook();
+            }
         }
         block
     }

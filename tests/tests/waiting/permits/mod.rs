@@ -1,5 +1,6 @@
 //! `permits`: at most so many functions run at a time.
 
+mod preempted;
 mod servers;
 mod stress;
 
