@@ -127,3 +127,20 @@ async fn a_busy_lock_is_only_logged_at_debug_level() {
     assert_eq!(only_span(&recorder, "tick").fields["outcome"], "busy");
     assert!(recorder.events().is_empty(), "{:?}", recorder.events());
 }
+
+#[tokio::test]
+async fn the_spans_of_a_leaders_task_are_roots() {
+    let (recorder, _guard) = record(Level::INFO);
+    let locks = LockManager::in_memory();
+    let leader = locks.lead("consumer").name("consumer");
+    let consume = async |_| tracing::info_span!("message").in_scope(|| tracing::info!("handled"));
+    leader.clone().run(consume).await.unwrap();
+    leader.restart().run(consume).await.unwrap();
+
+    let events = recorder.events();
+    let named = |text| events.iter().filter(move |event| event.message() == text);
+    let depths: Vec<_> = named("handled").map(|event| event.spans.len()).collect();
+    assert_eq!(depths, [1, 1]);
+    let elected = named("this process is the leader").next().unwrap();
+    assert_eq!(elected.fields["name"], "consumer");
+}
