@@ -4,6 +4,7 @@
 mod admin;
 mod cli;
 mod exit;
+mod key;
 pub mod old_examples;
 #[cfg(unix)]
 mod run;

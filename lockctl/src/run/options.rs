@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::{ArgGroup, value_parser};
 use lock_runtime::{Cron, CronError, LockManager, LockRequest, OnLost, Once, Tick};
 
-use crate::exit::{Exit, USAGE, warn};
+use crate::exit::{Exit, USAGE};
+use crate::key::warn_of_invisible_characters;
 use crate::settings::duration;
 
 const AFTER_HELP: &str = "\
@@ -113,11 +114,7 @@ impl Options {
             return Err(Exit::new(USAGE, error));
         }
         for key in &self.key {
-            if !key.trim().is_empty() && (key.trim() != key || key.contains(char::is_control)) {
-                warn(&format!(
-                    "the key {key:?} has invisible characters, so it names a different lock than the key without them"
-                ));
-            }
+            warn_of_invisible_characters(key);
         }
         Ok(())
     }

@@ -67,3 +67,23 @@ fn a_key_in_doubt_is_listed_and_cleared() {
     assert_eq!(site.json("clear-result k --yes", 0)["done"], true);
     assert!(site.json("inspect k", 0)["doubt"].is_null());
 }
+
+#[test]
+fn each_command_warns_about_a_key_with_invisible_characters() {
+    let site = Site::start(1);
+    for (command, status) in [
+        ("inspect", 0),
+        ("inspect --json", 0),
+        ("list", 0),
+        ("release --yes", 2),
+        ("rerun --yes", 2),
+        ("rerun --now", 2),
+        ("clear-result --yes", 2),
+    ] {
+        for (key, warnings) in [("k ", 1), ("k\r", 1), ("a k", 0)] {
+            let (_, error) = site.assert(&format!("lockctl {command} '{key}'"), status);
+            let found = error.matches("invisible characters").count();
+            assert_eq!(found, warnings, "{command} {key:?}: {error}");
+        }
+    }
+}
