@@ -93,7 +93,8 @@ macro_rules! for_versions {
             #[cfg(feature = $feature)]
             $metrics::with_recorder(|recorder| {
                 let convert = |unit| match unit {
-                    Unit::Count => Some($metrics::Unit::Count),
+                    // OpenTelemetry exporters turn `Count` into the unit `1`, which appends `_ratio` to a gauge's name.
+                    Unit::Count => None,
                     Unit::Seconds => Some($metrics::Unit::Seconds),
                 };
                 let (name, text) = (name.into(), text.into());

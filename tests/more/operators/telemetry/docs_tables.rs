@@ -100,7 +100,8 @@ fn check_metrics(nodes: &[String]) {
         let description = &descriptions[metric];
         let unit = match description.unit {
             Some(metrics::Unit::Seconds) => ", seconds",
-            _ => "",
+            None => "",
+            Some(unit) => panic!("OpenTelemetry may rename {metric}, because it has {unit:?}"),
         };
         assert_eq!(*kind, format!("{}{unit}", description.kind), "{metric}");
         assert_eq!(
