@@ -112,6 +112,14 @@ tests:
     alert_rule_test:
       - {alertname: LockStoresDiffer, eval_time: 2m, exp_alerts: *stores_differ}
 
+  - name: one address leads to two servers, and a process keeps reconnecting
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x15"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "12x2 0 12x2 11 12x2 0 12x2"}
+    alert_rule_test:
+      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: *stores_differ}
+
   - name: one of three addresses leads to two servers
     interval: 15s
     input_series:
@@ -228,6 +236,14 @@ tests:
     input_series:
       - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 _x2 stale"}
       - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x3 12x24"}
+    promql_expr_test: *never_pages
+
+  - name: two node drains follow each other
+    interval: 15s
+    input_series:
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x3 _x2 stale"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n1"}', values: "11x3 12x5 _x2 stale"}
+      - {series: 'lock_node_id{job="payments", instance="c", lock_node="n1"}', values: "11x3 12x5 13x18"}
     promql_expr_test: *never_pages
 
   - name: Prometheus restarts too, so the process that left has no stale marker

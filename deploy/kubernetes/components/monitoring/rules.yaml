@@ -61,9 +61,9 @@ spec:
               )
               or
               count_over_time((
-                min by (namespace, job, lock_node, prefix, db) (last_over_time(lock_node_id[75s]) > 0)
-                != max by (namespace, job, lock_node, prefix, db) (last_over_time(lock_node_id[75s]))
-              )[2m:15s]) >= 8
+                min by (namespace, job, lock_node, prefix, db) (lock_node_id > 0 and last_over_time(lock_node_id[75s]))
+                != max by (namespace, job, lock_node, prefix, db) (lock_node_id > 0 and last_over_time(lock_node_id[75s]))
+              )[3m:15s]) >= 8
             )
           for: 15s
           labels:
