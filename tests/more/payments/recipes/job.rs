@@ -54,7 +54,7 @@ async fn charges_are_booked_although_a_schema_tool_has_dropped_their_markers() {
     let process = service.start().await;
     let payments = ["2:with-key", "3:without-key"];
     backend.provider.lose_answers(true);
-    for payment in payments.into_iter().chain(["2:rejected"]) {
+    for payment in payments.into_iter().chain(["2:rejected", "2:declined"]) {
         assert_eq!(service.status(payment, 500).await, Some(500));
     }
     drop(process);
@@ -62,11 +62,12 @@ async fn charges_are_booked_although_a_schema_tool_has_dropped_their_markers() {
     backend.provider.lose_answers(false);
     let _process = service.start().await;
 
-    // The resend looks like a first request, so its rejection must not become a decline.
-    let rejection = http("422 Token already used", "");
-    backend.provider.answer_with(Some(rejection));
-    let response = service.retry("2:rejected").await;
-    backend.assert_paid_once("2:rejected", response).await;
+    // A resend looks like a first request, so its failure must not close the payment.
+    for (payment, status) in [("2:rejected", "422 Used"), ("2:declined", "402 No funds")] {
+        backend.provider.answer_with(Some(http(status, "")));
+        let response = service.retry(payment).await;
+        backend.assert_paid_once(payment, response).await;
+    }
 
     backend.let_minutes_pass(2).await;
     for payment in payments {

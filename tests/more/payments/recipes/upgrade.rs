@@ -34,7 +34,7 @@ async fn the_marks_of_the_documented_upgrade_are_never_given_up() {
         r#"INSERT INTO bookings VALUES ('{}', 3, 500, '{{"charge":7}}')"#,
         id("3:booked")
     ));
-    postgres.query(&sql_after(PAGE, "## From 0.1.1").replace("shop:", ""));
+    postgres.query(&sql_after(PAGE, "## From 0.1.1\n").replace("shop:", ""));
     postgres.query(sql_after(PAGE, "## From 0.1.2"));
     let _process = service.start().await;
     assert_eq!(service.status("3:booked", 900).await, Some(422));
