@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 
 mod nested;
 mod other_manager;
+mod serve;
 mod time_limit;
 
 /// No key expires during a test.
