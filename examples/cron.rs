@@ -13,8 +13,8 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lexopt::{Arg::Long, ValueExt};
-use lock_runtime::{Cron, LockError, LockManager, distributed_lock, install};
-use tokio::{signal, task::JoinSet, time::sleep};
+use lock_runtime::{Cron, LockError, LockManager, distributed_lock, install, stop_signal};
+use tokio::{task::JoinSet, time::sleep};
 
 const HELP: &str = "\
 Runs a job each second, or on a schedule, on one of several replicas.
@@ -187,11 +187,7 @@ async fn add_counts(
 }
 
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
-    // Kubernetes sends SIGTERM before it stops a pod.
-    #[cfg(unix)]
-    let mut stop = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut stop = signal::windows::ctrl_break()?;
+    let stop = stop_signal()?;
     if let Some(address) = options.metrics {
         #[cfg(feature = "metrics")]
         serve_metrics(address).await?;
@@ -225,8 +221,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let ended = tokio::select! {
         ended = add_counts(&mut replicas, &mut total) => Some(ended),
         ended = wait_for_successes(&locks, &options) => Some(ended),
-        _ = stop.recv() => None,
-        _ = signal::ctrl_c() => None,
+        () = stop => None,
     };
     // Give a running job 25 seconds to finish.
     if locks.shutdown(Duration::from_secs(25)).await.stopped > 0 {

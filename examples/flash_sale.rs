@@ -3,14 +3,13 @@
 //! Run it with `cargo run --example flash_sale --features metrics`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
-use std::{env, error::Error, io, time::Duration};
+use std::{env, error::Error, time::Duration};
 
 use axum::routing::{get, post};
 use axum::{Router, extract::Path, http::StatusCode};
 use lock_runtime::{LockManager, buckets, distributed_lock, install};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
-use tokio::time::{sleep, timeout};
-use tokio::{net::TcpListener, signal, task::JoinSet};
+use tokio::{net::TcpListener, time::sleep};
 
 /// The stock of each product. This stands in for your database, which all replicas would share.
 static STOCK: [AtomicU32; 3] = [const { AtomicU32::new(10) }; 3];
@@ -56,33 +55,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = env::var("LISTEN").unwrap_or("127.0.0.1:8080".into());
     let listener = TcpListener::bind(address).await?;
 
-    let (stop, also_stop) = (stop_signal()?, stop_signal()?);
     println!("try: curl -X POST http://{}/buy/1", listener.local_addr()?);
-    let server = axum::serve(listener, routes).with_graceful_shutdown(also_stop);
-    let mut server = JoinSet::from_iter([server.into_future()]);
-    stop.await;
-    // Open requests get a few seconds, because a connection may never end.
-    let _ = timeout(Duration::from_secs(5), server.join_next()).await;
-    // Waits for running orders, even if their clients have disconnected.
-    locks.shutdown(Duration::from_secs(20)).await;
-    // Lets the server send their responses.
-    let _ = timeout(Duration::from_secs(1), server.join_next()).await;
-    Ok(())
-}
 
-/// Returns a future that completes on `SIGTERM` or Ctrl-C.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let (mut terminate, mut interrupt) = (
-        signal::unix::signal(signal::unix::SignalKind::terminate())?,
-        signal::unix::signal(signal::unix::SignalKind::interrupt())?,
-    );
-    #[cfg(windows)]
-    let (mut terminate, mut interrupt) = (
-        signal::windows::ctrl_shutdown()?,
-        signal::windows::ctrl_c()?,
-    );
-    Ok(async move {
-        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
-    })
+    // On SIGTERM or Ctrl-C, this waits for running orders, even if their clients have disconnected.
+    let server = axum::serve(listener, routes);
+    locks
+        .serve(|stop| server.with_graceful_shutdown(stop))
+        .await?;
+    Ok(())
 }

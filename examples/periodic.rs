@@ -1,9 +1,8 @@
 //! A job that runs once in each period, on one replica. Run it with `cargo run --example periodic`.
 
-use std::{env, error::Error, io, time::Duration};
+use std::{env, error::Error, time::Duration};
 
-use lock_runtime::{LockError, LockManager, distributed_lock, install};
-use tokio::signal;
+use lock_runtime::{LockError, LockManager, distributed_lock, install, stop_signal};
 
 /// The job. It must be idempotent, because another replica runs it again if a crash or a rollout interrupts it.
 #[distributed_lock(key = "job:report", every = "2s", max_hold = "10m")]
@@ -31,21 +30,4 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // `repeat` returns once the shutdown has begun and its run has ended, or at once if the job's settings are invalid.
     tokio::try_join!(locks.repeat(send_report), shutdown)?;
     Ok(())
-}
-
-/// Returns a future that completes on `SIGTERM` or Ctrl-C.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let (mut terminate, mut interrupt) = (
-        signal::unix::signal(signal::unix::SignalKind::terminate())?,
-        signal::unix::signal(signal::unix::SignalKind::interrupt())?,
-    );
-    #[cfg(windows)]
-    let (mut terminate, mut interrupt) = (
-        signal::windows::ctrl_shutdown()?,
-        signal::windows::ctrl_c()?,
-    );
-    Ok(async move {
-        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
-    })
 }

@@ -18,11 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lexopt::prelude::*;
-use lock_runtime::LockManager;
+use lock_runtime::{LockManager, ShutdownReport};
 use tokio::net::TcpListener;
-use tokio::signal;
-use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use http::AppState;
 use shop::Shop;
@@ -68,10 +66,10 @@ Standard output has one line, 'listening on 127.0.0.1:8081'. On SIGTERM or Ctrl-
 finishes its open requests, and releases its locks. It stops within 23 seconds.
 ";
 
-/// The time limit for each of the two shutdown phases: draining open requests, then waiting for running checkouts.
-///
-/// Kubernetes kills a process 30 seconds after `SIGTERM` (`terminationGracePeriodSeconds`). Both phases together must
-/// be shorter.
+/// How long open requests get after `SIGTERM`. It is longer than `wait`, so that queued checkouts still get their lock.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// How long running checkouts get after that. Both times must fit into the pod's `terminationGracePeriodSeconds`.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The time limit for closing the database connections, so that an unresponsive database cannot keep the process alive.
@@ -124,32 +122,26 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
     let pool = store::open(database, stock)
         .await
         .map_err(|error| format!("the database cannot be used: {error}"))?;
-    let stop_signal = stop_signal()?;
     let listener = TcpListener::bind(listen)
         .await
         .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
-    writeln!(io::stdout(), "listening on {}", listener.local_addr()?)?;
 
     let shop = Arc::new(Shop { locks, pool });
     let state = AppState {
         shop: Arc::clone(&shop),
         is_lock_only,
     };
-    let (stop_serving, stopping) = oneshot::channel();
-    let serving = axum::serve(listener, http::routes(state, prometheus))
-        .with_graceful_shutdown(async { stopping.await.unwrap_or_default() });
-    let grace_elapsed = async {
-        stop_signal.await;
-        let _ = stop_serving.send(());
-        sleep(GRACE_PERIOD).await;
+    let server = axum::serve(listener, http::routes(state, prometheus));
+    let run_server = async |stop| {
+        writeln!(io::stdout(), "listening on {}", server.local_addr()?)?;
+        server.with_graceful_shutdown(stop).await
     };
-    // The web server stops first, because its open requests may still wait for their locks.
-    tokio::select! {
-        served = serving => served?,
-        () = grace_elapsed => tracing::warn!("some requests were not answered in time"),
-    }
-    // Wait for checkouts that are still running after their clients disconnected.
-    let stopped = shop.locks.shutdown(GRACE_PERIOD).await.stopped;
+    let ShutdownReport { stopped, .. } = shop
+        .locks
+        .serve(run_server)
+        .drain_timeout(DRAIN_TIMEOUT)
+        .grace_period(GRACE_PERIOD)
+        .await?;
     if stopped > 0 {
         tracing::error!("{stopped} checkouts were stopped before they ended");
     }
@@ -157,25 +149,6 @@ async fn serve(options: Options) -> Result<(), Box<dyn Error>> {
         tracing::warn!("the database did not answer before the process stopped");
     }
     Ok(())
-}
-
-/// Returns a future that completes on Ctrl-C or `SIGTERM`, which Kubernetes sends before it kills a process.
-///
-/// A `SIGTERM` is not missed, even if it arrives before the first `.await`.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    Ok(async move {
-        #[cfg(unix)]
-        let terminated = terminate.recv();
-        #[cfg(not(unix))]
-        let terminated = std::future::pending::<()>();
-        tokio::select! {
-            _ = terminated => {}
-            _ = signal::ctrl_c() => {}
-        }
-        tracing::info!("stopping");
-    })
 }
 
 /// The settings from the command line and the environment.

@@ -11,11 +11,11 @@ mod wallet;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, post};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer};
-use lock_runtime::{LockManager, install};
+use lock_runtime::{LockManager, install, stop_signal};
 use payment::{Outcome, Payment, status};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
-use stop::{serve_then_shut_down, stop_signal};
+use stop::serve_then_shut_down;
 use tokio::runtime::Handle;
 
 #[derive(serde::Deserialize)]

@@ -1,10 +1,8 @@
 //! Graceful shutdown, shared by the services in `docs/other-providers.md`.
 
-use std::io;
 use std::time::Duration;
 
-use lock_runtime::LockManager;
-use tokio::signal;
+use lock_runtime::{LockManager, stop_signal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -19,24 +17,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the server gets to send the responses of the last payments.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns a future that completes on `SIGTERM` or Ctrl-C.
-pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let (mut terminate, mut interrupt) = (
-        signal::unix::signal(signal::unix::SignalKind::terminate())?,
-        signal::unix::signal(signal::unix::SignalKind::interrupt())?,
-    );
-    #[cfg(windows)]
-    let (mut terminate, mut interrupt) = (
-        signal::windows::ctrl_shutdown()?,
-        signal::windows::ctrl_c()?,
-    );
-    Ok(async move {
-        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
-    })
-}
-
 /// Runs `server`, which must stop on [`stop_signal`], and then shuts down the lock manager.
+///
+/// Unlike `LockManager::serve`, this also waits for payments that are between two guarded functions.
 pub(crate) async fn serve_then_shut_down<E: Into<anyhow::Error> + Send + 'static>(
     server: impl Future<Output = Result<(), E>> + Send + 'static,
     shop: &Shop,

@@ -9,13 +9,13 @@ mod shop;
 mod stop;
 mod wallet;
 
-use lock_runtime::{LockManager, install};
+use lock_runtime::{LockManager, install, stop_signal};
 use payment::{Outcome, Payment, status};
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
-use stop::{serve_then_shut_down, stop_signal};
+use stop::serve_then_shut_down;
 use tonic::{Request, Response, Status, transport::Server};
 
 #[tonic::async_trait]

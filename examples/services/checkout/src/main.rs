@@ -22,8 +22,6 @@ use axum::Router;
 use lock_runtime::{LockManager, install};
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
 
 use fake_stripe::FakeStripe;
 use recovery::Recovery;
@@ -37,14 +35,8 @@ const POOL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replaces `POOL_TIMEOUT` during the setup, when no client is waiting.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long after the stop signal running work is cancelled. By default, Kubernetes kills the process after 30 seconds.
-const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(25);
-
-/// How much of that time open requests get before the lock manager rejects their calls.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long the server gets to send the responses of the last payments.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long running payments get during a shutdown. It is longer than the timeout of a request to Stripe.
+const GRACE_PERIOD: Duration = Duration::from_secs(25);
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -101,41 +93,21 @@ async fn main() -> Result<()> {
     serve(listener, routes, &locks).await
 }
 
-/// Serves requests until a stop signal arrives. Then stops the web server before the lock manager, because open
-/// requests would otherwise get 503.
+/// Serves requests until SIGTERM or Ctrl-C. Then waits for the recovery job's tasks and for running payments, even if
+/// their clients have disconnected.
 async fn serve(listener: TcpListener, routes: Router, locks: &LockManager) -> Result<()> {
-    let (signal, also_signal) = (stop_signal()?, stop_signal()?);
-    println!("listening on http://{}", listener.local_addr()?);
-    let server = axum::serve(listener, routes).with_graceful_shutdown(also_signal);
-    let mut server = JoinSet::from_iter([server.into_future()]);
-    signal.await;
-    let deadline = Instant::now() + SHUTDOWN_DEADLINE;
-    // This wait is short, because a connection may never end and the recovery job keeps starting.
-    let _ = timeout(DRAIN_TIMEOUT, server.join_next()).await;
-    // Wait for the recovery job's tasks and for running payments, even if their client has disconnected.
-    let stopped = locks.shutdown(deadline - Instant::now()).await.stopped;
-    if timeout(RESPONSE_TIMEOUT, server.join_next()).await.is_err() {
-        tracing::warn!("some connections were still open at the end of the shutdown");
-    }
+    let address = listener.local_addr()?;
+    let start = |stop| {
+        println!("listening on http://{address}");
+        axum::serve(listener, routes).with_graceful_shutdown(stop)
+    };
+
+    let stopped = locks.serve(start).grace_period(GRACE_PERIOD).await?.stopped;
     ensure!(
         stopped == 0,
         "{stopped} calls were cancelled; the recovery job will close their orders"
     );
     Ok(())
-}
-
-/// Completes on SIGTERM or Ctrl-C.
-fn stop_signal() -> Result<impl Future<Output = ()>> {
-    #[cfg(unix)]
-    let mut signal = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut signal = tokio::signal::windows::ctrl_c()?;
-    Ok(async move {
-        tokio::select! {
-            _ = signal.recv() => {}
-            Ok(()) = tokio::signal::ctrl_c() => {}
-        }
-    })
 }
 
 /// Returns the API key's mode: fake, test or live. An unrecognized key counts as live. Fails if the mode is fake and

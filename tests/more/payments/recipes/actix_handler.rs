@@ -11,10 +11,9 @@ use actix_web::error::InternalError;
 use actix_web::http::StatusCode;
 use actix_web::web::{Path, ServiceConfig, post};
 use actix_web::{App, HttpServer};
-use lock_runtime::{LockError, LockManager, distributed_lock, install};
+use lock_runtime::{LockError, LockManager, distributed_lock, install, stop_signal};
 use sqlx::PgPool;
 use tokio::runtime::Handle;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -31,25 +30,19 @@ async fn handle_buy(id: Path<u64>) -> actix_web::Result<String> {
     })
 }
 
-async fn serve(listener: TcpListener, locks: LockManager) -> io::Result<()> {
-    let server = HttpServer::new(|| App::new().configure(routes)).listen(listener)?;
-    let server = server.disable_signals().shutdown_timeout(5).run();
-    let (handle, stop) = (server.handle(), stop_signal()?);
-    tokio::spawn(async move {
+async fn run_server(listener: TcpListener, locks: LockManager) -> io::Result<()> {
+    let stop = stop_signal()?;
+    let shutdown = async move {
         stop.await;
-        handle.pause().await;
         locks.shutdown(Duration::from_secs(20)).await;
-        handle.stop(true).await;
-    });
-    server.await
-}
+    };
 
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let mut sigterm = signal(SignalKind::terminate())?;
-    let mut sigint = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! { _ = sigterm.recv() => {}, _ = sigint.recv() => {} }
-    })
+    HttpServer::new(|| App::new().configure(routes))
+        .listen(listener)?
+        .shutdown_signal(shutdown)
+        .shutdown_timeout(5)
+        .run()
+        .await
 }
 
 static SHARED: OnceLock<(PgPool, LockManager, Handle)> = OnceLock::new();
@@ -120,5 +113,5 @@ async fn main() -> anyhow::Result<()> {
     SHARED.get_or_init(|| (db, locks.clone(), Handle::current()));
     let listener = TcpListener::bind("127.0.0.1:0")?;
     println!("{}", listener.local_addr()?);
-    Ok(serve(listener, locks).await?)
+    Ok(run_server(listener, locks).await?)
 }

@@ -248,6 +248,16 @@ async fn a_process_that_freezes_for_longer_than_the_ttl_books_nothing_until_a_re
     backend.assert_paid_once("1:a", answer).await;
 }
 
+#[test]
+fn serve_fails_with_actix_and_with_a_port_in_use() {
+    for (server, cause) in [("actix", "`stop_signal()`"), ("tonic", "already in use")] {
+        let output = example("failing_server").arg(server).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{error}");
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
 #[tokio::test]
 async fn the_printed_actix_handler_cuts_off_no_work() {
     let postgres = Postgres::start();
