@@ -74,6 +74,7 @@ async fn a_server_that_ends_by_itself_leaves_running_functions_their_grace_perio
 
 #[tokio::test(start_paused = true)]
 async fn a_body_that_outlasts_the_grace_period_is_cancelled() {
+    logs::capture();
     for (times, seconds) in [(None, 5 + 20 + 1), (Some((2, 40)), 2 + 40 + 1)] {
         let locks = LockManager::in_memory();
         let (body, began) = (start_body(&locks, 100).await, Instant::now());
@@ -91,6 +92,7 @@ async fn a_body_that_outlasts_the_grace_period_is_cancelled() {
         assert_eq!(began.elapsed().as_secs(), seconds);
         assert!(matches!(body.await.unwrap(), Err(LockError::Lost { .. })));
     }
+    assert_eq!(logs::captured().matches("was still running").count(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,6 +118,7 @@ async fn a_consumer_finishes_its_message_despite_further_signals() {
     assert_eq!((finished.len(), began.elapsed().as_secs()), (1, 12));
     let log = logs::captured();
     assert_eq!(log.matches("shutting down:").count(), 1, "{log}");
+    assert!(!log.contains("WARN"), "{log}");
 }
 
 #[tokio::test]
