@@ -6,13 +6,14 @@ use syn::ext::IdentExt;
 use syn::parse::ParseStream;
 use syn::{Error, Expr, Ident, Result, Token};
 
-use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, synonyms};
-use crate::key::without_group;
+use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, idempotency, synonyms};
+use crate::key::{Keys, without_group};
 
 #[derive(Default)]
 pub(super) struct Reader {
     draft: Draft,
     seen: Vec<Ident>,
+    unknown: Vec<Ident>,
     errors: Option<Error>,
 }
 
@@ -44,6 +45,7 @@ impl Reader {
         }
         let name = input.call(Ident::parse_any)?;
         let Some(argument) = ARGUMENTS.iter().find(|known| name == known.name) else {
+            self.unknown.push(name.clone());
             let problem = match synonyms::hint(&name.to_string()) {
                 Some(hint) => format!("unknown argument `{name}`. {hint}"),
                 None => format!(
@@ -83,7 +85,7 @@ impl Reader {
         let problem = if self.has(&name.to_string()) {
             format!("`{name}` is given twice: remove one")
         } else if (*name == "key" && self.has("keys")) || (*name == "keys" && self.has("key")) {
-            "`key` and `keys` cannot be combined: put all keys into `keys`".to_owned()
+            "`key` and `keys` cannot be combined: put all lock keys into `keys`, and a key that identifies the request into `idempotency_key`".to_owned()
         } else {
             self.seen.push(name.clone());
             return Ok(());
@@ -107,8 +109,12 @@ impl Reader {
     pub(super) fn finish(mut self, attribute: Span) -> std::result::Result<Args, InvalidArgs> {
         // Report missing arguments only if there was no other error, which could make an argument appear to be missing.
         if self.errors.is_none() {
-            if !self.has("key") && !self.has("keys") {
-                let problem = "missing `key`: name what to lock, as in `key = \"order:{id}\"`";
+            if !self.has("key") && !self.has("keys") && !self.has("idempotency_key") {
+                let problem = if self.has("remember") {
+                    "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{id}\"`"
+                } else {
+                    "missing `key`: name what to lock, as in `key = \"order:{id}\"`"
+                };
                 self.report(Error::new(attribute, problem));
             }
             if let Some(error) = conflicts::missing_ttl(&self.draft.options, &self.seen) {
@@ -118,9 +124,13 @@ impl Reader {
         for error in conflicts::check(self.draft.ttl.as_ref(), &self.draft.options, &self.seen) {
             self.report(error);
         }
+        for error in idempotency::check(&self.draft, &self.seen) {
+            self.report(error);
+        }
         let skips_by_default = self.draft.options.is_job() && !self.has("on_busy");
         let Draft {
             keys,
+            idempotency_key,
             ttl,
             mut options,
         } = self.draft;
@@ -128,15 +138,26 @@ impl Reader {
             // Jobs default to `on_busy = skip`, because most replicas have nothing to do.
             options.on_busy = OnBusy::Skip;
         }
+        let keys = match idempotency_key {
+            Some(first) => Some(Keys::starting_with(first, keys)),
+            None => keys,
+        };
+        let names = [self.seen, self.unknown].concat();
         match (self.errors, keys) {
-            (None, Some(keys)) => Ok(Args { keys, ttl, options }),
+            (None, Some(keys)) => Ok(Args {
+                keys,
+                ttl,
+                options,
+                names,
+            }),
             (errors, ..) => Err(InvalidArgs {
                 errors: errors.unwrap_or_else(|| Error::new(attribute, "`key` is required")),
                 lease: options.lease,
                 transaction: options
                     .transaction
                     .map(|name| Box::new((name, options.database))),
-                krate: options.krate,
+                krate: options.krate.map(Box::new),
+                names,
             }),
         }
     }

@@ -1,7 +1,7 @@
 //! "Did you mean" hints for the argument names of other lock libraries.
 
 /// Each hint, with the space-separated names that trigger it. The names are lowercase and have no underscores.
-const HINTS: [(&str, &str); 10] = [
+const HINTS: [(&str, &str); 11] = [
     (
         "Did you mean `wait` or `max_hold`? `wait` limits the wait for a busy lock, and `max_hold` limits the function",
         "timeout locktimeout timeoutms timeoutsecs deadline",
@@ -39,6 +39,10 @@ const HINTS: [(&str, &str); 10] = [
     (
         "Did you mean `manager`? The servers and the prefix are settings of a `LockManager`",
         "client connection url redisurl nodes servers prefix",
+    ),
+    (
+        "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{id}\"`",
+        "idempotencykey idempotencykeys idempotency idempotent idempotentkey dedupkey dedupekey requestid requestkey",
     ),
     ("Did you mean `zone`?", "timezone tz"),
 ];

@@ -326,6 +326,9 @@ fn every_example_is_valid() {
         match *name {
             "zone" | "catch_up" => text.push("cron = SCHEDULE".into()),
             "request" | "on_replay" => text.push("remember = LIFE".into()),
+            "idempotency_key" => {
+                text.push("remember = LIFE, request = id, database = db, transaction = tx".into());
+            }
             "database" => text.push("transaction = tx".into()),
             "transaction" => text.push("database = db".into()),
             "isolation" | "redis" => text.push("database = db, transaction = tx".into()),

@@ -207,3 +207,33 @@ fn after_an_error_other_items_do_not_change() {
         assert!(expanded.ends_with(&tokens(item).to_string()), "{item}");
     }
 }
+
+#[cfg(feature = "remember")]
+#[test]
+fn an_idempotency_key_generates_the_same_call_as_the_first_key() {
+    let call = |keys: &str| {
+        let arguments =
+            format!("{keys}, remember = T, request = id, database = db, transaction = tx");
+        let item = tokens("async fn f(id: u8) -> Result<(), E> { tx.work() }");
+        let expanded = attribute(&tokens(&arguments), &item).to_string();
+        let (_hints, call) = expanded.split_once("let __lock_keys").expect(keys);
+        call.to_owned()
+    };
+    for (named, positional) in [
+        (r#"idempotency_key = "p:{id}""#, r#"key = "p:{id}""#),
+        (
+            r#"idempotency_key = "p:{id}", key = A"#,
+            r#"keys = ["p:{id}", A]"#,
+        ),
+        (
+            r#"key = "p:{id.a}", idempotency_key = "p:{id.b}""#,
+            r#"keys = ["p:{id.b}", "p:{id.a}"]"#,
+        ),
+        (
+            r#"keys = [A, B], idempotency_key = "p:{id}""#,
+            r#"keys = ["p:{id}", A, B]"#,
+        ),
+    ] {
+        assert_eq!(call(named), call(positional));
+    }
+}

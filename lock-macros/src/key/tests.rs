@@ -3,7 +3,7 @@
 use super::*;
 
 fn read(text: &str) -> Result<Key> {
-    template(LitStr::new(text, Span::call_site()))
+    template(LitStr::new(text, Span::call_site()), USE_FORMAT)
 }
 
 /// Asserts that each template means the same as in `format!`. Each literal is also passed to `format!`, which proves

@@ -9,6 +9,7 @@ mod input;
 mod product {
     pub(crate) mod args;
     pub(crate) mod duration;
+    pub(crate) mod editor;
     pub(crate) mod expand;
     pub(crate) mod groups;
     pub(crate) mod item;
@@ -26,7 +27,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
-use product::{args, duration, expand, groups, item, key, params, returns, span, unguarded};
+use product::{
+    args, duration, editor, expand, groups, item, key, params, returns, span, unguarded,
+};
 
 use crate::random::Random;
 

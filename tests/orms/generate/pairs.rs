@@ -10,7 +10,7 @@ const PAIRED_DRIVERS: [&str; 2] = ["sqlx_09_pool", "diesel_bb8"];
 type Settings = BTreeSet<&'static str>;
 
 /// The name of a setting in the table, and its text. Each expression uses a parameter that is not `Copy`, if it may.
-const SETTINGS: [(&str, &str); 31] = [
+const SETTINGS: [(&str, &str); 32] = [
     ("key", "key = &order.id"),
     ("keys", r#"keys = ["a:{order.id}", order.id.as_str()]"#),
     ("ttl", "ttl = order.time()"),
@@ -24,6 +24,7 @@ const SETTINGS: [(&str, &str); 31] = [
     ("every", "every = order.time()"),
     ("tick", "tick = order.due()"),
     ("max_hold", "max_hold = order.time()"),
+    ("idempotency_key", r#"idempotency_key = "pay:{order.id}""#),
     ("remember", "remember = order.time()"),
     ("request", "request = &order"),
     ("on_replay", "on_replay = |value| value.or(order.find())"),
@@ -73,7 +74,7 @@ fn completed(pair: [&'static str; 2]) -> Vec<Settings> {
 fn function(number: usize, settings: &Settings, database: &str) -> String {
     let has = |name| settings.iter().any(|text| name_of(text) == name);
     let mut arguments = Vec::from_iter(settings.iter().copied());
-    if !has("key") && !has("keys") {
+    if !has("key") && !has("keys") && !has("idempotency_key") {
         arguments.push(r#"key = "order:{order.id}""#);
     }
     if !has("ttl") && (has("extend = false") || has("hold_at_least")) {

@@ -2,6 +2,7 @@
 
 mod cards;
 mod durability;
+mod idempotency_key;
 mod outage;
 mod rule;
 mod runtime_end;

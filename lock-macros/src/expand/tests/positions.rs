@@ -64,3 +64,11 @@ fn after_an_error_the_function_keeps_its_tokens() {
         );
     }
 }
+
+#[test]
+fn the_name_of_an_argument_keeps_its_position_even_while_it_is_typed() {
+    for (arguments, name) in [("key = K, max_hold = T", "key"), ("key = K, max", "max")] {
+        assert_eq!(sources(arguments, name), [name]);
+    }
+    assert_eq!(sources("key = f::<A, B>()", "B").len(), 1);
+}

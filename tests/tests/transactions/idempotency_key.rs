@@ -1,0 +1,83 @@
+//! `idempotency_key` is another spelling of the first key, so a rollout can switch between the two.
+
+use super::support::*;
+use lock_runtime::distributed_lock;
+use lock_tests::{Fleet, logs};
+use sqlx::SqlitePool;
+
+#[distributed_lock(key = "pay:{id}", remember = "1h", request = id)]
+async fn old_pay(id: u8) -> Result<String, LockError> {
+    Ok("old_pay".into())
+}
+
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = id)]
+async fn new_pay(id: u8) -> Result<String, LockError> {
+    Ok("new_pay".into())
+}
+
+#[distributed_lock(keys = ["debit:{id}", "account:7"],
+    remember = "1h", request = id, database = db, transaction = _tx)]
+async fn old_debit(db: SqlitePool, id: u8) -> Result<String, LockError> {
+    Ok("old_debit".into())
+}
+
+#[distributed_lock(key = "account:7", idempotency_key = "debit:{id}",
+    remember = "1h", request = id, database = db, transaction = _tx)]
+async fn new_debit(db: SqlitePool, id: u8) -> Result<String, LockError> {
+    Ok("new_debit".into())
+}
+
+#[distributed_lock(keys = ["account:7", "debit:{id}"],
+    remember = "1h", request = id, database = db, transaction = _tx)]
+async fn swapped(db: SqlitePool, id: u8) -> Result<String, LockError> {
+    Ok("swapped".into())
+}
+
+#[tokio::test]
+async fn each_spelling_replays_the_others_result_from_redis() {
+    let fleet = Fleet::start(1);
+    let (old, new) = tokio::join!(fleet.patient_manager(), fleet.patient_manager());
+    old.scope(old_pay(1)).await.unwrap();
+    new.scope(new_pay(2)).await.unwrap();
+    assert_eq!(new.scope(new_pay(1)).await.unwrap(), "old_pay");
+    assert_eq!(old.scope(old_pay(2)).await.unwrap(), "new_pay");
+}
+
+#[tokio::test]
+async fn each_spelling_replays_the_others_result_from_the_database() {
+    let db = sqlite().await;
+    let old = |id| alone().scope(old_debit(db.clone(), id));
+    let new = |id| alone().scope(new_debit(db.clone(), id));
+    old(1).await.unwrap();
+    new(2).await.unwrap();
+    assert_eq!(new(1).await.unwrap(), "old_debit");
+    assert_eq!(old(2).await.unwrap(), "new_debit");
+}
+
+#[tokio::test]
+async fn both_spellings_lock_both_keys() {
+    let db = sqlite().await;
+    for key in ["account:7", "debit:1"] {
+        let locks = alone();
+        let _held = locks.lock(key).acquire().await.unwrap();
+        let old = locks.scope(old_debit(db.clone(), 1)).await;
+        let new = locks.scope(new_debit(db.clone(), 1)).await;
+        assert!(old.unwrap_err().is_busy() && new.unwrap_err().is_busy());
+    }
+}
+
+#[tokio::test]
+async fn conflicts_are_logged_with_a_rate_limit_and_without_the_key() {
+    logs::capture();
+    let db = sqlite().await;
+    alone().scope(swapped(db.clone(), 0)).await.unwrap();
+    for id in 1..=20 {
+        let error = alone().scope(swapped(db.clone(), id)).await.unwrap_err();
+        assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    }
+    let log = logs::captured();
+    let is_report = |line: &&str| line.starts_with("INFO message=call rejected");
+    let lines: Vec<_> = log.lines().filter(is_report).collect();
+    assert!((1..10).contains(&lines.len()), "{log}");
+    assert!(lines[0].contains("::swapped") && !lines[0].contains("account"));
+}
