@@ -26,8 +26,8 @@ pub(crate) enum Pause {
 }
 
 /// Charges the client and returns the ticket number. The result is committed together with the payment, so a retry gets
-/// the same ticket. The key only deduplicates retries of this order, and does not lock the client's account.
-#[distributed_lock(key = "order:{order.id}", ttl = "30s", wait = "30s", max_hold = "1m", remember = "24h",
+/// the same ticket.
+#[distributed_lock(idempotency_key = "order:{order.id}", ttl = "30s", wait = "30s", max_hold = "1m", remember = "24h",
     database = db, transaction = tx, redis = optional)]
 async fn pay(db: SqlitePool, order: Order) -> Result<i64> {
     charge_and_issue(tx, order).await

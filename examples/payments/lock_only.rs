@@ -18,9 +18,9 @@ pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, Chec
     book(&mut *shop.pool.acquire().await?, sale).await
 }
 
-/// This key only deduplicates retries of one order. The stock is protected by the lock of `checkout`.
+/// The stock is protected by the lock of `checkout`.
 #[distributed_lock(
-    key = "checkout:{order.user_id}:{idempotency_key}",
+    idempotency_key = "checkout:{order.user_id}:{idempotency_key}",
     ttl = "5s",
     wait = "3s",
     remember = "24h",

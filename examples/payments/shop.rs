@@ -59,10 +59,10 @@ impl Shop {
 
     /// Sells one item per idempotency key. The result is committed with the sale, and returned to retries for 24 hours.
     ///
-    /// The result is stored under the first key, which includes the customer so that no one gets another customer's
-    /// result. The second key is the product lock that `checkout` also takes.
+    /// The idempotency key includes the customer, so that no one gets another customer's result.
     #[distributed_lock(
-        keys = ["checkout:{order.user_id}:{idempotency_key}", "product:{order.product_id}"],
+        key = "product:{order.product_id}",
+        idempotency_key = "checkout:{order.user_id}:{idempotency_key}",
         ttl = "5s",
         wait = "5s",
         max_hold = "30s",

@@ -7,7 +7,7 @@ use sqlx::PgConnection;
 use crate::payment::{Outcome, Payment};
 use crate::shop::Shop;
 
-#[distributed_lock(keys = ["pay:{payment.id}", "account:{payment.customer}"], ttl = "8s", wait = "5s", max_hold = "30s",
+#[distributed_lock(key = "account:{payment.customer}", idempotency_key = "pay:{payment.id}", ttl = "8s", wait = "5s", max_hold = "30s",
     remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
 pub(crate) async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Outcome> {
     open_wallet(tx, payment.customer).await?;

@@ -74,7 +74,7 @@ async fn an_existing_table_is_upgraded_while_old_replicas_write_to_it() {
 }
 
 #[distributed_lock(
-    keys = ["pay:{customer}:{idempotency_key}", "account:{customer}"],
+    key = "account:{customer}", idempotency_key = "pay:{customer}:{idempotency_key}",
     wait = "30s", remember = "365d", request = &idempotency_key,
     database = db, transaction = tx, redis = optional,
 )]
@@ -94,7 +94,7 @@ async fn spend_whole_balance(
 
 #[tokio::test]
 async fn the_printed_keys_protect_a_balance_check() {
-    let keys = r#"keys = ["pay:{customer}:{idempotency_key}", "account:{customer}"]"#;
+    let keys = r#"key = "account:{customer}""#;
     assert!(include_str!("../../../../README.md").contains(keys));
     let (postgres, db) = start().await;
     postgres.query("CREATE TABLE bookings (cents bigint)");

@@ -2,7 +2,8 @@ use lock_runtime::distributed_lock;
 
 /// Returns `false` if the balance is too low.
 #[distributed_lock(
-    keys = ["debit:{customer}:{idempotency_key}", "account:{customer}"],
+    key = "account:{customer}",
+    idempotency_key = "debit:{customer}:{idempotency_key}",
     ttl = "8s", wait = "5s", max_hold = "30s",
     remember = "365d", request = &(idempotency_key, cents),
     database = db, transaction = tx, redis = optional,

@@ -1,7 +1,7 @@
 use lock_runtime::distributed_lock;
 
 #[distributed_lock(
-    key = "pay:{customer}:{idempotency_key}",
+    idempotency_key = "pay:{customer}:{idempotency_key}",
     ttl = "8s", wait = "5s",
     max_hold = "30s", // frees the lock if a database connection goes silent
     remember = "365d", request = &(idempotency_key, cents),

@@ -1,4 +1,4 @@
-#[distributed_lock(key = "rent:{card}:{id}", ttl = "8s", wait = "5s", max_hold = "30s",
+#[distributed_lock(idempotency_key = "rent:{card}:{id}", ttl = "8s", wait = "5s", max_hold = "30s",
     remember = "365d", request = &(id, machine), database = db, transaction = tx, redis = optional)]
 async fn rent(db: sqlx::PgPool, id: uuid::Uuid, card: i64, machine: i64) -> anyhow::Result<bool> {
     let request = sqlx::query("INSERT INTO rental_requests (card, id) VALUES ($1, $2)");

@@ -1,7 +1,7 @@
 use lock_runtime::distributed_lock;
 
 /// Returns `false` if the balance is too low. That is stored too, so a retry gets the same answer.
-#[distributed_lock(keys = ["transfer:{from}:{id}", "account:{from}", "account:{to}"], ttl = "8s", wait = "5s", max_hold = "30s",
+#[distributed_lock(keys = ["account:{from}", "account:{to}"], idempotency_key = "transfer:{from}:{id}", ttl = "8s", wait = "5s", max_hold = "30s",
     remember = "365d", request = &(&id, to, cents), database = db, transaction = tx, redis = optional)]
 async fn transfer(db: sqlx::PgPool, id: String, from: i64, to: i64, cents: u32) -> anyhow::Result<bool> {
     let request = sqlx::query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)");

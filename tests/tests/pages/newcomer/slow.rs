@@ -301,9 +301,9 @@ const TWO_PURCHASES: &str = r#"
 #[tokio::test]
 async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
-    let printed = r#"key = "pay:{customer}:{idempotency_key}""#;
+    let printed = r#"idempotency_key = "pay:{customer}:{idempotency_key}""#;
     let account_first = r#"keys = ["account:{customer}", "pay:{customer}:{idempotency_key}"]"#;
-    let without_braces = r#"key = "pay:{customer}:idempotency_key""#;
+    let without_braces = r#"idempotency_key = "pay:{customer}:idempotency_key""#;
     for (key, second, cents) in [
         (printed, "Ok(2)", "1000"),
         (account_first, "Err(422)", "500"),
