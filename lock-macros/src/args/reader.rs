@@ -82,7 +82,9 @@ impl Reader {
 
     /// Records an argument's name. Fails for a duplicate, or if both `key` and `keys` are given.
     fn add_name(&mut self, name: &Ident) -> Result<()> {
-        let problem = if self.has(&name.to_string()) {
+        let problem = if *name == "key" && self.has("key") {
+            "`key` is given twice: put several lock keys into `keys`, and a key that identifies the request into `idempotency_key`".to_owned()
+        } else if self.has(&name.to_string()) {
             format!("`{name}` is given twice: remove one")
         } else if (*name == "key" && self.has("keys")) || (*name == "keys" && self.has("key")) {
             "`key` and `keys` cannot be combined: put all lock keys into `keys`, and a key that identifies the request into `idempotency_key`".to_owned()
@@ -111,7 +113,7 @@ impl Reader {
         if self.errors.is_none() {
             if !self.has("key") && !self.has("keys") && !self.has("idempotency_key") {
                 let problem = if self.has("remember") {
-                    "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{id}\"`"
+                    "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{request_id}\"`"
                 } else {
                     "missing `key`: name what to lock, as in `key = \"order:{id}\"`"
                 };

@@ -41,7 +41,7 @@ const HINTS: [(&str, &str); 11] = [
         "client connection url redisurl nodes servers prefix",
     ),
     (
-        "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{id}\"`",
+        "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{request_id}\"`",
         "idempotencykey idempotencykeys idempotency idempotent idempotentkey dedupkey dedupekey requestid requestkey",
     ),
     ("Did you mean `zone`?", "timezone tz"),
