@@ -4,6 +4,7 @@ mod client;
 mod ports;
 mod processes;
 mod proxy;
+mod test_script;
 
 use std::time::Duration;
 
