@@ -28,13 +28,15 @@ impl LockRequest {
     ///
     /// ```
     /// use std::time::Duration;
+    ///
     /// use lock_runtime::{LockError, LockManager};
     ///
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
     /// let locks = LockManager::in_memory();
     /// let report = || {
     ///     let lock = locks.lock("cron:report").max_hold(Duration::from_secs(600));
-    ///     lock.every(Duration::from_secs(300)).run(|_| async { println!("reported") })
+    ///     lock.every(Duration::from_secs(300))
+    ///         .run(|_| async { println!("reported") })
     /// };
     /// assert!(report().await.is_ok());
     /// assert!(matches!(report().await, Err(LockError::AlreadyDone { .. })));

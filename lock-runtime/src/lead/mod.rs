@@ -45,8 +45,14 @@ impl LockManager {
     /// # async fn index(_fence: u64) {}
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
     /// # let locks = lock_runtime::LockManager::in_memory();
-    /// let leader = locks.lead("indexer").name("indexer").ttl(Duration::from_secs(15)).restart();
-    /// leader.run(|term| async move { index(term.fence()).await }).await?;
+    /// let leader = locks
+    ///     .lead("indexer")
+    ///     .name("indexer")
+    ///     .ttl(Duration::from_secs(15))
+    ///     .restart();
+    /// leader
+    ///     .run(|term| async move { index(term.fence()).await })
+    ///     .await?;
     /// # Ok(()) }
     /// ```
     #[doc(alias = "leader election")]
@@ -136,7 +142,10 @@ impl Lead {
     ///
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
     /// # let (locks, outbox) = (LockManager::in_memory(), Outbox);
-    /// let leader = locks.lead("outbox").name("outbox").ttl(Duration::from_secs(15));
+    /// let leader = locks
+    ///     .lead("outbox")
+    ///     .name("outbox")
+    ///     .ttl(Duration::from_secs(15));
     /// tokio::spawn(leader.restart().run_with(outbox, Outbox::relay));
     /// # }
     /// ```

@@ -61,7 +61,9 @@ impl LockRequest {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {
     /// # let locks = lock_runtime::LockManager::in_memory();
     /// let lock = locks.lock("order:1").ttl(Duration::from_secs(8));
-    /// lock.finish_on_cancel().run(|_| async { println!("shipped") }).await?;
+    /// lock.finish_on_cancel()
+    ///     .run(|_| async { println!("shipped") })
+    ///     .await?;
     /// # Ok(()) }
     /// ```
     #[doc(alias("shield", "cancel_safe"))]

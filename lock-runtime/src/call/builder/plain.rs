@@ -25,6 +25,7 @@ impl LockRequest {
     ///
     /// ```
     /// use std::time::Duration;
+    ///
     /// use lock_runtime::LockManager;
     ///
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), lock_runtime::LockError> {

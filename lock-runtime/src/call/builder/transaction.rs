@@ -44,9 +44,16 @@ impl<R> LockRequest<R> {
     /// # let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     /// # sqlx::query("CREATE TABLE entries (cents BIGINT)").execute(&pool).await?;
     /// lock_runtime::transaction::create_table(&pool).await?;
-    /// let lock = locks.lock("account:1").ttl(Duration::from_secs(8)).max_hold(Duration::from_secs(30));
+    /// let lock = locks
+    ///     .lock("account:1")
+    ///     .ttl(Duration::from_secs(8))
+    ///     .max_hold(Duration::from_secs(30));
     /// let booked = lock.transaction(&pool).run(|tx, _lease| {
-    ///     Box::pin(async move { sqlx::query("INSERT INTO entries VALUES (500)").execute(tx).await })
+    ///     Box::pin(async move {
+    ///         sqlx::query("INSERT INTO entries VALUES (500)")
+    ///             .execute(tx)
+    ///             .await
+    ///     })
     /// });
     /// assert_eq!(booked.await??.rows_affected(), 1);
     /// # Ok(()) }

@@ -37,7 +37,9 @@ use crate::options::Calendar;
 /// # Examples
 ///
 /// ```
-/// let nightly = "0 3 * * *".parse::<lock_runtime::Cron>()?.zone("Europe/Berlin")?;
+/// let nightly = "0 3 * * *"
+///     .parse::<lock_runtime::Cron>()?
+///     .zone("Europe/Berlin")?;
 /// assert_eq!(nightly.to_string(), "0 3 * * * in Europe/Berlin");
 /// # Ok::<(), lock_runtime::CronError>(())
 /// ```

@@ -40,7 +40,9 @@ use files::Source;
 /// ```
 /// use lock_runtime::{NodeSpec, Tls};
 ///
-/// let tls = Tls::new().ca_file("/etc/redis/ca.pem").client_files("/etc/redis/client.pem", "/etc/redis/client.key");
+/// let tls = Tls::new()
+///     .ca_file("/etc/redis/ca.pem")
+///     .client_files("/etc/redis/client.pem", "/etc/redis/client.key");
 /// let node = NodeSpec::from("rediss://:password@redis-1.example.org:6379").tls(tls);
 /// ```
 #[doc(alias("ssl", "mtls"))]
