@@ -8,33 +8,70 @@ use std::{env, error::Error, time::Duration};
 use axum::routing::{get, post};
 use axum::{Router, extract::Path, http::StatusCode};
 use lock_runtime::{LockManager, buckets, distributed_lock, install};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::{net::TcpListener, time::sleep};
 
 /// The stock of each product. This stands in for your database, which all replicas would share.
 static STOCK: [AtomicU32; 3] = [const { AtomicU32::new(10) }; 3];
 
-/// Sells one item. Without `on_cancel = finish`, a client disconnect could cancel the sale between its two writes.
-#[distributed_lock(key = "product:{id}", ttl = "8s", wait = "1s", on_cancel = finish)]
+/// Sells one item.
+#[distributed_lock(
+    key = "product:{id}",
+    ttl = "8s",
+    wait = "1s",
+    on_cancel = finish, // a client disconnect cannot cancel the sale between its two writes
+)]
 async fn buy(Path(id): Path<usize>) -> Result<String, (StatusCode, String)> {
-    let unknown = || (StatusCode::NOT_FOUND, "no such product\n".into());
-    let stock = STOCK.get(id).ok_or_else(unknown)?;
-    let left = stock.load(SeqCst).checked_sub(1);
-    let left = left.ok_or_else(|| (StatusCode::GONE, "sold out\n".into()))?;
+    let Some(stock) = STOCK.get(id) else {
+        return Err((StatusCode::NOT_FOUND, "no such product\n".into()));
+    };
+    let Some(left) = stock.load(SeqCst).checked_sub(1) else {
+        return Err((StatusCode::GONE, "sold out\n".into()));
+    };
+
     stock.store(left, SeqCst);
     sleep(Duration::from_millis(300)).await; // simulates writing the order
     metrics::counter!("orders_total").increment(1);
+
     Ok(format!("ordered, {left} left\n"))
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().init();
+    tracing_subscriber::fmt::init();
+    let prometheus = install_metrics()?;
+
+    let locks = if env::var_os("LOCK_NODES").is_some() {
+        LockManager::from_env()?
+    } else {
+        eprintln!("LOCK_NODES is not set, so the locks work only in this process");
+        LockManager::in_memory()
+    };
+    install(locks.clone())?;
+
+    let app = Router::new()
+        .route("/buy/{id}", post(buy))
+        .route("/metrics", get(async move || prometheus.render()));
+    let address = env::var("LISTEN").unwrap_or("127.0.0.1:8080".into());
+    let listener = TcpListener::bind(address).await?;
+    println!("try: curl -X POST http://{}/buy/1", listener.local_addr()?);
+
+    // On SIGTERM or Ctrl-C, this waits for running orders, even if their clients have disconnected.
+    let server = axum::serve(listener, app);
+    locks
+        .serve(|stop| server.with_graceful_shutdown(stop))
+        .await?;
+    Ok(())
+}
+
+/// Installs the Prometheus recorder, with the histogram buckets that the alerts need.
+fn install_metrics() -> Result<PrometheusHandle, BuildError> {
     let mut exporter = PrometheusBuilder::new();
     for &(name, bounds) in buckets::ALL {
         exporter = exporter.set_buckets_for_metric(Matcher::Full(name.into()), bounds)?;
     }
     let prometheus = exporter.install_recorder()?;
+
     let upkeep = prometheus.clone();
     tokio::spawn(async move {
         loop {
@@ -42,25 +79,5 @@ async fn main() -> Result<(), Box<dyn Error>> {
             upkeep.run_upkeep();
         }
     });
-
-    // Without LOCK_NODES="redis://10.0.0.1:6379", the locks only work in this process.
-    let locks = match env::var_os("LOCK_NODES") {
-        Some(_) => LockManager::from_env()?,
-        None => LockManager::in_memory(),
-    };
-    install(locks.clone())?;
-    let routes = Router::new()
-        .route("/buy/{id}", post(buy))
-        .route("/metrics", get(async move || prometheus.render()));
-    let address = env::var("LISTEN").unwrap_or("127.0.0.1:8080".into());
-    let listener = TcpListener::bind(address).await?;
-
-    println!("try: curl -X POST http://{}/buy/1", listener.local_addr()?);
-
-    // On SIGTERM or Ctrl-C, this waits for running orders, even if their clients have disconnected.
-    let server = axum::serve(listener, routes);
-    locks
-        .serve(|stop| server.with_graceful_shutdown(stop))
-        .await?;
-    Ok(())
+    Ok(prometheus)
 }

@@ -1,10 +1,12 @@
-//! A job that runs once in each period, on one replica. Run it with `cargo run --example periodic`.
+//! A job that runs once in each period, on one replica.
+//!
+//! Run it with `cargo run --example periodic`.
 
 use std::{env, error::Error, time::Duration};
 
 use lock_runtime::{LockError, LockManager, distributed_lock, install, stop_signal};
 
-/// The job. It must be idempotent, because another replica runs it again if a crash or a rollout interrupts it.
+/// This must be idempotent, because it runs again if a crash or a rollout interrupts it.
 #[distributed_lock(key = "job:report", every = "2s", max_hold = "10m")]
 async fn send_report() -> Result<(), LockError> {
     println!("process {} sends the report", std::process::id());
@@ -13,21 +15,22 @@ async fn send_report() -> Result<(), LockError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    // Set up logging, because `repeat` logs the job's errors and retries instead of returning them.
-    tracing_subscriber::fmt().init();
-    // Without LOCK_NODES="redis://10.0.0.1:6379", the locks only work in this process.
-    let locks = match env::var_os("LOCK_NODES") {
-        Some(_) => LockManager::from_env()?,
-        None => LockManager::in_memory(),
+    // `repeat` logs the job's errors and retries, instead of returning them.
+    tracing_subscriber::fmt::init();
+
+    let locks = if env::var_os("LOCK_NODES").is_some() {
+        LockManager::from_env()?
+    } else {
+        eprintln!("LOCK_NODES is not set, so the locks work only in this process");
+        LockManager::in_memory()
     };
     install(locks.clone())?;
+
     let stop = stop_signal()?;
-    let shutdown = async {
-        stop.await;
-        locks.shutdown(Duration::from_secs(20)).await;
-        Ok(())
-    };
-    // `repeat` returns once the shutdown has begun and its run has ended, or at once if the job's settings are invalid.
-    tokio::try_join!(locks.repeat(send_report), shutdown)?;
+    tokio::spawn(locks.repeat(send_report));
+
+    // On SIGTERM or Ctrl-C, a running job gets 20 s to finish.
+    stop.await;
+    locks.shutdown(Duration::from_secs(20)).await;
     Ok(())
 }

@@ -32,7 +32,14 @@ where
 }
 
 /// Calls both helpers inside the attribute's transaction. An `Err` rolls back their work too.
-#[distributed_lock(key = "ledger", ttl = "8s", max_hold = "30s", on_cancel = finish, database = pool, transaction = tx)]
+#[distributed_lock(
+    key = "ledger",
+    ttl = "8s",
+    max_hold = "30s",
+    on_cancel = finish,
+    database = pool,
+    transaction = tx,
+)]
 pub(crate) async fn with_helpers(pool: PgPool, commits: bool) -> Result<()> {
     sqlx::query("INSERT INTO ledger DEFAULT VALUES")
         .execute(&mut *tx)
@@ -46,7 +53,14 @@ pub(crate) async fn with_helpers(pool: PgPool, commits: bool) -> Result<()> {
 }
 
 /// Appends a row to the ledger. Calls with different ids take different locks, so they can conflict in the database.
-#[distributed_lock(key = "transfer:{id}", ttl = "30s", max_hold = "30s", database = db, transaction = tx, isolation = serializable)]
+#[distributed_lock(
+    key = "transfer:{id}",
+    ttl = "30s",
+    max_hold = "30s",
+    database = db,
+    transaction = tx,
+    isolation = serializable,
+)]
 async fn transfer(db: &PgPool, id: i64) -> Result<()> {
     let count = sqlx::query_scalar("SELECT count(*) FROM ledger");
     let before: i64 = count.fetch_one(&mut *tx).await?;

@@ -7,8 +7,21 @@ use sqlx::PgConnection;
 use crate::payment::{Outcome, Payment};
 use crate::shop::Shop;
 
-#[distributed_lock(key = "account:{payment.customer}", idempotency_key = "pay:{payment.id}", ttl = "8s", wait = "5s", max_hold = "30s",
-    remember = "365d", request = &payment, database = shop.db, transaction = tx, redis = optional)]
+/// Debits the wallet. This shares its idempotency key and `name` with the card recipe, because a payment must take effect
+/// once whichever way it is paid.
+#[distributed_lock(
+    key = "account:{payment.customer}",
+    idempotency_key = "pay:{payment.id}",
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",
+    remember = "365d",
+    request = &payment,
+    database = shop.db,
+    transaction = tx,
+    redis = optional,
+    name = "charge",
+)]
 pub(crate) async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Outcome> {
     open_wallet(tx, payment.customer).await?;
     let debit =

@@ -5,6 +5,7 @@ mod crash;
 mod cron;
 mod cron_service;
 mod cron_storm;
+mod first_run;
 mod lock;
 mod payments;
 mod quickstart;

@@ -26,7 +26,7 @@ async fn the_first_command_of_the_readme_uses_redis_if_lock_nodes_is_set() {
     command.env("LOCK_NODE_TIMEOUT_MS", "5000");
     let (status, lines) = Peer::start(command).finish().await;
     assert!(status.success(), "{lines:?}");
-    assert!(lines[2].starts_with("lock `order:2` is busy"), "{lines:?}");
+    assert!(lines[3].starts_with("lock `order:2` is busy"), "{lines:?}");
 }
 
 #[tokio::test]
@@ -35,8 +35,8 @@ async fn the_first_command_of_the_readme_updates_each_order_once_and_exits() {
     command.env_remove("LOCK_NODES");
     let (status, lines) = Peer::start(command).finish().await;
     assert_eq!(status.code(), Some(0));
-    let [first, second, other] = &lines[..] else {
-        panic!("not three lines: {lines:?}");
+    let [_description, first, second, other] = &lines[..] else {
+        panic!("not four lines: {lines:?}");
     };
     let updated = "order 1 is updated";
     let rejected = match (first == updated, second == updated) {

@@ -16,7 +16,13 @@ use crate::stripe::{Intent, Status, is_token};
 
 /// Pays an order with `card`, which is the id of a confirmation token or a payment method. After an error, the card may
 /// have been charged, but the client can safely retry.
-#[distributed_lock(key = "order:{id}", ttl = "8s", wait = "10s", max_hold = "2m", on_cancel = finish)]
+#[distributed_lock(
+    key = "order:{id}",
+    ttl = "8s",
+    wait = "10s",
+    max_hold = "2m",
+    on_cancel = finish,
+)]
 pub async fn pay(shop: Shop, id: i64, card: String) -> Result<Outcome> {
     // Unlike a token, a payment method can be confirmed twice, which would replace its challenge.
     // That cannot charge twice, so a failed read does not stop the payment.
@@ -53,7 +59,13 @@ pub async fn pay(shop: Shop, id: i64, card: String) -> Result<Outcome> {
 }
 
 /// Runs `settle` under the order's lock. Called by the webhook and the recovery job.
-#[distributed_lock(key = "order:{id}", ttl = "8s", wait = "10s", max_hold = "2m", on_cancel = finish)]
+#[distributed_lock(
+    key = "order:{id}",
+    ttl = "8s",
+    wait = "10s",
+    max_hold = "2m",
+    on_cancel = finish,
+)]
 pub async fn refresh(shop: Shop, id: i64) -> Result<Outcome> {
     settle(&shop, id).await
 }
@@ -88,8 +100,15 @@ async fn apply(shop: &Shop, order: &Order, intent: Intent) -> Result<Outcome> {
 
 /// Stores the intent on the order, unless the order is closed or already has one. An intent that is not stored is never
 /// confirmed, so it moves no money.
-#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s", max_hold = "30s",
-    database = shop.db, transaction = tx, redis = optional)]
+#[distributed_lock(
+    key = "order-row:{order.id}",
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",
+    database = shop.db,
+    transaction = tx,
+    redis = optional,
+)]
 async fn attach(shop: &Shop, order: &Order, intent: &str) -> Result<()> {
     let sql = "UPDATE orders SET intent = $2, intent_cents = $3
                WHERE id = $1 AND state = 'open' AND intent IS NULL";
@@ -100,8 +119,15 @@ async fn attach(shop: &Shop, order: &Order, intent: &str) -> Result<()> {
 
 /// Closes the order, and fulfils it or releases its stock. Changes nothing if the order has been closed or given an
 /// intent since it was read.
-#[distributed_lock(key = "order-row:{order.id}", ttl = "8s", wait = "5s", max_hold = "30s",
-    database = shop.db, transaction = tx, redis = optional)]
+#[distributed_lock(
+    key = "order-row:{order.id}",
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",
+    database = shop.db,
+    transaction = tx,
+    redis = optional,
+)]
 async fn close(shop: &Shop, order: &Order, state: State) -> Result<Outcome> {
     let sql = "UPDATE orders SET state = $2
                WHERE id = $1 AND state = 'open' AND intent IS NOT DISTINCT FROM $3";

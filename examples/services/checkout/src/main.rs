@@ -54,6 +54,7 @@ async fn main() -> Result<()> {
     let locks = if is_real || setting("LOCK_NODES").or(setting("FAKE_STRIPE")).is_ok() {
         LockManager::from_env()?
     } else {
+        tracing::warn!("LOCK_NODES is not set, so the locks work only in this process");
         LockManager::in_memory()
     };
     install(locks.clone())?;

@@ -19,7 +19,13 @@ pub async fn read(shop: Shop, order: &Order) -> Outcome {
 
 /// Updates the order from Stripe, subject to `throttle`. Waits briefly for the lock in case a webhook holds it, but
 /// returns `Busy` during a slow payment.
-#[distributed_lock(key = "order:{id}", ttl = "8s", wait = "500ms", max_hold = "2m", on_cancel = finish)]
+#[distributed_lock(
+    key = "order:{id}",
+    ttl = "8s",
+    wait = "500ms",
+    max_hold = "2m",
+    on_cancel = finish,
+)]
 async fn refresh(shop: Shop, id: i64) -> Result<Outcome> {
     throttle(id).await?;
     checkout::settle(&shop, id).await

@@ -104,3 +104,16 @@ async fn a_charge_for_a_closed_row_is_logged() {
         assert!(lines[0].contains(part), "{log}");
     }
 }
+
+#[tokio::test]
+async fn a_wallet_and_a_card_in_one_process_cause_no_warning_about_their_keys() {
+    let backend = Backend::start(1).await;
+    let (service, log) = (
+        backend.service("axum"),
+        tempfile::NamedTempFile::new().unwrap(),
+    );
+    let _process = service.start_with_log(log.reopen().unwrap().into()).await;
+    assert_retries(&backend, &service, &super::EACH).await;
+    let log = std::fs::read_to_string(log).unwrap();
+    assert!(!log.contains("share a key"), "{log}");
+}

@@ -58,7 +58,7 @@ impl Report<'_> {
         };
         writeln!(
             f,
-            "There were {} customers (k6 {}) and two processes of `examples/payments` ({build} build{}). \
+            "There were {} customers (k6 {}) and two processes of the `payments` example ({build} build{}). \
              They used five Redis {} nodes and PostgreSQL {}. Each node had an append-only file, synced once a second. \
              There were {} products with enough stock, and one with {SCARCE_STOCK} pieces that sold out. \
              All customers were there from {} until {}. {}\n",

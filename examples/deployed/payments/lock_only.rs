@@ -10,7 +10,13 @@ use tokio::time::sleep;
 
 use crate::shop::{CheckoutError, Order, Sale, Shop, book, prepare};
 
-#[distributed_lock(key = "product:{order.product_id}", ttl = "5s", wait = "2s", on_cancel = finish, manager = shop.locks)]
+#[distributed_lock(
+    key = "product:{order.product_id}",
+    ttl = "5s",
+    wait = "2s",
+    on_cancel = finish,
+    manager = shop.locks,
+)]
 pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, CheckoutError> {
     let sale = prepare(&mut *shop.pool.acquire().await?, &order).await?;
     // Widen the race window: without the lock, another process could now read the same stock.

@@ -3,8 +3,8 @@
 //! Run it with `cargo run --example cron`. It needs no Redis, because this process simulates three replicas for five
 //! ticks. With `LOCK_NODES`, each process is one replica, so start several.
 //!
-//! For your own service, copy `send_invoices` and `repeat_invoices`, which `--schedule` runs. The loop in `run_replica`
-//! stands in for a scheduler, so that it can print what each replica does on each tick.
+//! For your own service, start from `examples/cron_job.rs`. The loop in `run_replica` stands in for a scheduler, so
+//! that it can print what each replica does on each tick.
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -42,8 +42,14 @@ struct Schedule {
 }
 
 /// The job that `--schedule` runs. For a fixed schedule, write `cron = "0 3 * * *", zone = "Europe/Berlin"`.
-#[distributed_lock(key = "cron:invoices", ttl = "10s", cron = schedule.cron, catch_up = schedule.catch_up,
-    max_hold = "30m", lease = lease)]
+#[distributed_lock(
+    key = "cron:invoices",
+    ttl = "10s",
+    cron = schedule.cron,
+    catch_up = schedule.catch_up,
+    max_hold = "30m",
+    lease = lease,
+)]
 async fn send_invoices(schedule: Schedule, replica: String) -> io::Result<()> {
     let tick = lease
         .due()
@@ -117,7 +123,13 @@ async fn serve_metrics(address: SocketAddr) -> Result<(), Box<dyn Error>> {
 
 /// Runs the job for `tick`, or returns `None` if another replica has already done so or is still running it after
 /// `wait`. If a replica dies during the run, a waiting one takes over.
-#[distributed_lock(key = "cron:report", tick = due(tick), ttl = "3s", wait = "5s", max_hold = "10m")]
+#[distributed_lock(
+    key = "cron:report",
+    tick = due(tick),
+    ttl = "3s",
+    wait = "5s",
+    max_hold = "10m",
+)]
 async fn send_report(tick: u64, replica: &str) -> io::Result<Option<()>> {
     writeln!(io::stdout(), "tick={tick} replica={replica} ran")?;
     Ok(Some(()))
@@ -204,6 +216,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
     let locks = if options.has_nodes {
         LockManager::from_env()?
     } else {
+        eprintln!("LOCK_NODES is not set, so the locks work only in this process");
         LockManager::in_memory()
     };
     install(locks.clone())?;

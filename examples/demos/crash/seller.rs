@@ -27,8 +27,16 @@ pub(crate) enum Pause {
 
 /// Charges the client and returns the ticket number. The result is committed together with the payment, so a retry gets
 /// the same ticket.
-#[distributed_lock(idempotency_key = "order:{order.id}", ttl = "30s", wait = "30s", max_hold = "1m", remember = "24h",
-    database = db, transaction = tx, redis = optional)]
+#[distributed_lock(
+    idempotency_key = "order:{order.id}",
+    ttl = "30s",
+    wait = "30s",
+    max_hold = "1m",
+    remember = "24h",
+    database = db,
+    transaction = tx,
+    redis = optional,
+)]
 async fn pay(db: SqlitePool, order: Order) -> Result<i64> {
     charge_and_issue(tx, order).await
 }

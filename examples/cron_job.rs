@@ -1,0 +1,41 @@
+//! A cron job that runs on one replica each time it is due.
+//!
+//! Run it with `cargo run --example cron_job`.
+
+use std::{env, error::Error, time::Duration};
+
+use lock_runtime::{LockError, LockManager, distributed_lock, install, stop_signal};
+
+/// This must be idempotent, because it runs again if a crash or a rollout interrupts it.
+#[distributed_lock(
+    key = "cron:reminders",
+    cron = "*/5 * * * * *", // every five seconds; "0 3 * * *" is every night at 03:00
+    zone = "Europe/Berlin",
+    max_hold = "30m", // cancels a run that hangs
+)]
+async fn send_reminders() -> Result<(), LockError> {
+    println!("process {} sends the reminders", std::process::id());
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    // `repeat` logs the job's errors and retries, instead of returning them.
+    tracing_subscriber::fmt::init();
+
+    let locks = if env::var_os("LOCK_NODES").is_some() {
+        LockManager::from_env()?
+    } else {
+        eprintln!("LOCK_NODES is not set, so the locks work only in this process");
+        LockManager::in_memory()
+    };
+    install(locks.clone())?;
+
+    let stop = stop_signal()?;
+    tokio::spawn(locks.repeat(send_reminders));
+
+    // On SIGTERM or Ctrl-C, a running job gets 20 s to finish.
+    stop.await;
+    locks.shutdown(Duration::from_secs(20)).await;
+    Ok(())
+}

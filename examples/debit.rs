@@ -1,0 +1,91 @@
+//! A payment that takes effect once, although its client retries it. See `docs/payments.md`.
+//!
+//! Run it with `cargo run --example debit --features sqlite`.
+
+use std::{env, time::Duration};
+
+use lock_runtime::{LockManager, distributed_lock, install, transaction::create_table};
+use sqlx::sqlite::{SqlitePool, SqlitePoolOptions};
+use sqlx::{query, query_scalar};
+
+const SCHEMA: &str = "
+    CREATE TABLE accounts (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL);
+    CREATE TABLE debits (
+        customer INTEGER NOT NULL,
+        idempotency_key INTEGER NOT NULL,
+        paid BOOLEAN NOT NULL,
+        PRIMARY KEY (customer, idempotency_key)
+    );
+    INSERT INTO accounts VALUES (7, 1000);
+";
+
+/// Returns `false` if the balance is too low. The client repeats `id` with each retry.
+#[distributed_lock(
+    key = "account:{customer}",                // one debit per account at a time
+    idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
+    remember = "365d",
+    request = &(id, cents),                    // a retry with another amount is rejected
+    database = db,
+    transaction = tx,                          // the result commits with the writes
+    redis = optional,                          // row locks take over if Redis is down
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",                          // frees the lock if the database goes silent
+)]
+async fn debit(db: SqlitePool, customer: i64, id: i64, cents: u32) -> anyhow::Result<bool> {
+    let update = query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")
+        .bind(customer)
+        .bind(i64::from(cents))
+        .execute(&mut *tx)
+        .await?;
+    let paid = update.rows_affected() == 1;
+
+    query("INSERT INTO debits (customer, idempotency_key, paid) VALUES ($1, $2, $3)")
+        .bind(customer)
+        .bind(id)
+        .bind(paid)
+        .execute(&mut *tx)
+        .await?;
+
+    Ok(paid)
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
+
+    let locks = if env::var_os("LOCK_NODES").is_some() {
+        LockManager::from_env()?
+    } else {
+        eprintln!("LOCK_NODES is not set, so the locks work only in this process");
+        LockManager::in_memory()
+    };
+    install(locks.clone())?;
+
+    let db = open_database().await?;
+    for (request, id) in [("a purchase", 1), ("its retry", 1), ("another purchase", 2)] {
+        let paid = debit(db.clone(), 7, id, 600).await?;
+        let balance: i64 = query_scalar("SELECT cents FROM accounts WHERE id = 7")
+            .fetch_one(&db)
+            .await?;
+        println!("{request}: paid={paid}, balance={balance}");
+    }
+
+    locks.shutdown(Duration::from_secs(20)).await;
+    Ok(())
+}
+
+/// Opens a new database in memory. The replicas of a real service must share one database.
+async fn open_database() -> anyhow::Result<SqlitePool> {
+    let db = SqlitePoolOptions::new()
+        .max_connections(1)
+        .test_before_acquire(false) // the data would be lost with its only connection
+        .connect("sqlite::memory:")
+        .await?;
+
+    sqlx::raw_sql(SCHEMA).execute(&db).await?;
+    create_table(&db).await?;
+    Ok(db)
+}
