@@ -196,3 +196,26 @@ fn a_single_run_names_another_schedule_on_its_key() {
     let (_, message) = site.assert("$RUN --every 1d -- false", 0);
     assert!(message.contains("share a key"), "{message}");
 }
+
+#[tokio::test]
+async fn the_standby_for_supervisord_waits_and_takes_over() {
+    let site = Site::start(1);
+    let page = include_str!("../../../docs/recipes/jobs.md");
+    let line = page.lines().find_map(|line| line.strip_prefix("command="));
+    let line = line
+        .unwrap()
+        .replace("/usr/local/bin/indexer", "sh -c 'echo running; read line'");
+    let mut first = Peer::start(site.shell(&line));
+    first.expect("running").await;
+    let mut standby = Peer::start(site.shell(&line));
+    eventually(DEADLINE, "the standby waits", || {
+        site.fleet.nodes_with_waiters() == 1
+    })
+    .await;
+
+    first.write_line("");
+    assert_end(&mut first, 0).await;
+    standby.expect("running").await;
+    standby.write_line("");
+    assert_end(&mut standby, 0).await;
+}

@@ -1,5 +1,6 @@
 //! The documentation: its links, its code, and what a newcomer does with it.
 
+mod formatting;
 mod migrating;
 mod newcomer;
 mod page_code;

@@ -12,7 +12,7 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
     (
         "docs/payments.md",
         &[
-            "README.md",
+            "tests/more/transactions/recipes/purchase.rs",
             "tests/more/transactions/recipes/debit.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],
@@ -88,8 +88,9 @@ fn each_goal_in_the_readme_has_an_argument_of_its_recipe() {
         let page = file(page);
         let mut sections = page.split("\n##").map(|it| it.trim_start_matches('#'));
         let recipe = sections.find(|it| anchor(it.lines().next().unwrap().trim()) == section);
-        let argument = row.split('`').nth(1).unwrap();
-        assert!(recipe.unwrap().contains(argument), "{row}");
+        for argument in row.split('`').nth(1).unwrap().split(", ") {
+            assert!(recipe.unwrap().contains(argument), "{row}");
+        }
     }
 }
 

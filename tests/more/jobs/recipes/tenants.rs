@@ -1,4 +1,5 @@
 use std::time::{SystemTime, UNIX_EPOCH};
+
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use sqlx::PgPool;
 
@@ -7,13 +8,25 @@ fn start_billing(locks: &LockManager, db: PgPool) {
     tokio::spawn(locks.repeat(move || bill_all(db.clone())).attempts(20));
 }
 
-#[distributed_lock(key = "cron:billing", ttl = "10s", max_hold = "45m", cron = "0 3 * * *", zone = "Europe/Berlin", lease = lease)]
+#[distributed_lock(
+    key = "cron:billing",
+    ttl = "10s",
+    max_hold = "45m",
+    cron = "0 3 * * *",
+    zone = "Europe/Berlin",
+    lease = lease,
+)]
 async fn bill_all(db: PgPool) -> anyhow::Result<()> {
     let night = lease.due().expect("a cron job has a due time");
+    let tenants = sqlx::query_scalar("SELECT id FROM tenants ORDER BY id")
+        .fetch_all(&db)
+        .await?;
+
     let mut failed = 0;
-    for tenant in sqlx::query_scalar("SELECT id FROM tenants ORDER BY id").fetch_all(&db).await? {
+    for tenant in tenants {
         // During a deploy, let another replica bill the remaining tenants.
         anyhow::ensure!(!lease.is_shutting_down(), "stopped before tenant {tenant}");
+
         if let Err(error) = bill(&db, tenant, night).await {
             // An outage would fail every remaining tenant, so let another replica take over.
             if error.downcast_ref().is_some_and(LockError::is_outage) {
@@ -24,17 +37,32 @@ async fn bill_all(db: PgPool) -> anyhow::Result<()> {
             failed += 1;
         }
     }
+
     anyhow::ensure!(failed == 0, "billing failed for {failed} tenants");
     Ok(())
 }
 
-#[distributed_lock(key = "billing:{tenant}", ttl = "10s", max_hold = "5m", tick = night, database = db, transaction = tx)]
+#[distributed_lock(
+    key = "billing:{tenant}",
+    ttl = "10s",
+    max_hold = "5m",
+    tick = night,
+    database = db,
+    transaction = tx,
+)]
 async fn bill(db: &PgPool, tenant: i32, night: SystemTime) -> anyhow::Result<()> {
     // The time zone must be that of the job.
-    let invoice = sqlx::query("INSERT INTO invoices (tenant, day)
-        VALUES ($1, (to_timestamp($2) AT TIME ZONE 'Europe/Berlin')::date) ON CONFLICT (tenant, day) DO NOTHING");
-    let invoice = invoice.bind(tenant).bind(night.duration_since(UNIX_EPOCH)?.as_secs_f64());
-    if invoice.execute(&mut *tx).await?.rows_affected() == 1 {
+    let invoice = sqlx::query(
+        "INSERT INTO invoices (tenant, day)
+         VALUES ($1, (to_timestamp($2) AT TIME ZONE 'Europe/Berlin')::date)
+         ON CONFLICT (tenant, day) DO NOTHING",
+    )
+    .bind(tenant)
+    .bind(night.duration_since(UNIX_EPOCH)?.as_secs_f64())
+    .execute(&mut *tx)
+    .await?;
+
+    if invoice.rows_affected() == 1 {
         debit(tx, tenant).await?;
     }
     Ok(())

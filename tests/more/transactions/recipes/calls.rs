@@ -1,10 +1,11 @@
 //! One call of the payment, the webhook and the transfer. Tests and `service.rs` must make the same calls.
 
 pub(super) mod pay {
-    include!("pay.rs");
+    include!("debit.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        pay(db, 7, uuid::Uuid::from_u128(1), 5).await.map(drop)
+        assert!(debit(db, 7, Uuid::from_u128(1), 5).await?);
+        Ok(())
     }
 }
 

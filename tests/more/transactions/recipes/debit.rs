@@ -1,17 +1,34 @@
 use lock_runtime::distributed_lock;
+use sqlx::{PgPool, query};
+use uuid::Uuid;
 
 /// Returns `false` if the balance is too low.
 #[distributed_lock(
-    key = "account:{customer}",
-    idempotency_key = "debit:{customer}:{idempotency_key}",
-    ttl = "8s", wait = "5s", max_hold = "30s",
-    remember = "365d", request = &(idempotency_key, cents),
-    database = db, transaction = tx, redis = optional,
+    key = "account:{customer}",                // one debit per account at a time
+    idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
+    remember = "365d",
+    request = &(id, cents),                    // a retry with another amount is rejected
+    database = db,
+    transaction = tx,                          // the result commits with the writes
+    redis = optional,                          // row locks take over if Redis is down
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",                          // frees the lock if the database goes silent
 )]
-async fn debit(db: sqlx::PgPool, customer: i64, idempotency_key: uuid::Uuid, cents: u32) -> anyhow::Result<bool> {
-    let update = sqlx::query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2");
-    let paid = update.bind(customer).bind(i64::from(cents)).execute(&mut *tx).await?.rows_affected() == 1;
-    let insert = sqlx::query("INSERT INTO debits (customer, idempotency_key, paid) VALUES ($1, $2, $3)");
-    insert.bind(customer).bind(idempotency_key).bind(paid).execute(tx).await?;
+async fn debit(db: PgPool, customer: i64, id: Uuid, cents: u32) -> anyhow::Result<bool> {
+    let update = query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")
+        .bind(customer)
+        .bind(i64::from(cents))
+        .execute(&mut *tx)
+        .await?;
+    let paid = update.rows_affected() == 1;
+
+    query("INSERT INTO debits (customer, idempotency_key, paid) VALUES ($1, $2, $3)")
+        .bind(customer)
+        .bind(id)
+        .bind(paid)
+        .execute(&mut *tx)
+        .await?;
+
     Ok(paid)
 }

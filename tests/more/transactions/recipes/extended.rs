@@ -1,9 +1,13 @@
 #[derive(serde::Serialize)]
-struct Request(uuid::Uuid, u32, #[serde(skip_serializing_if = "Option::is_none")] Option<i64>);
+struct Request(
+    uuid::Uuid,
+    u32,
+    #[serde(skip_serializing_if = "Option::is_none")] Option<i64>,
+);
 
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(untagged)]
-enum Booked {
-    Id(i64),
-    WithTotal { id: i64, cents: u32 },
+enum Debited {
+    Paid(bool),
+    WithBalance { paid: bool, cents: i64 },
 }

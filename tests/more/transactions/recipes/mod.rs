@@ -5,10 +5,12 @@ mod calls;
 mod drivers;
 mod erasure;
 mod extension;
+mod handler;
 mod once;
 mod refusal;
 mod relay;
 mod restore;
+mod totals;
 mod webhooks;
 
 use super::*;
@@ -27,6 +29,17 @@ fn with_prefix(prefix: &str) -> LockManager {
     locks.build().unwrap()
 }
 
+const BALANCE: &str = "SELECT cents FROM accounts WHERE id = 7";
+
+/// Creates the tables of `docs/payments.md`, and an account for customer 7.
+async fn account_with_100_cents() -> (Postgres, PgPool) {
+    let (postgres, db) = start().await;
+    let page = include_str!("../../../../docs/payments.md");
+    postgres.query(block(page, "### Set up the database", "sql"));
+    postgres.query("INSERT INTO accounts VALUES (7, 100)");
+    (postgres, db)
+}
+
 /// Starts `service.rs`.
 fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
     let mut command = example("recipes_service");
@@ -40,7 +53,8 @@ fn the_pages_print_these_recipes() {
     let readme = include_str!("../../../../README.md");
     let recipes = include_str!("../../../../docs/recipes.md");
     for (page, recipe) in [
-        (readme, include_str!("pay.rs")),
+        (readme, include_str!("debit.rs")),
+        (recipes, include_str!("total.rs")),
         (recipes, include_str!("webhook.rs")),
         (recipes, include_str!("subscription.rs")),
         (recipes, include_str!("transfer.rs")),
@@ -100,18 +114,7 @@ mod entries {
 mod debits {
     use super::*;
     use futures_util::future::join_all;
-    use uuid::Uuid;
     include!("debit.rs");
-
-    const BALANCE: &str = "SELECT cents FROM accounts";
-
-    async fn account_with_100_cents() -> (Postgres, PgPool) {
-        let (postgres, db) = start().await;
-        let page = include_str!("../../../../docs/payments.md");
-        postgres.query(block(page, "### What the key does not lock", "sql"));
-        postgres.query("CREATE TABLE accounts AS SELECT 7::bigint AS id, 100::bigint AS cents");
-        (postgres, db)
-    }
 
     /// Retries, as a client does, while the call finds its lock busy or loses it to another one.
     async fn until_decided(locks: LockManager, db: PgPool, key: u128) -> bool {

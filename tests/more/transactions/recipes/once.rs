@@ -10,9 +10,9 @@ use tokio::net::{TcpListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-const BOOKS: &str = "SELECT (SELECT count(*) FROM bookings), (SELECT paid FROM invoices), min(cents), max(cents) FROM accounts";
-const NOTHING: &str = "0|0|100|100";
-const EACH_ONCE: &str = "1|5|95|105";
+const BOOKS: &str = "SELECT (SELECT count(*) FROM debits), (SELECT paid FROM invoices), array_agg(cents ORDER BY id) FROM accounts";
+const NOTHING: &str = "0|0|{100,100,100}";
+const EACH_ONCE: &str = "1|5|{95,105,95}";
 
 async fn shop() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
@@ -20,9 +20,9 @@ async fn shop() -> (Postgres, PgPool) {
         // The printed unique constraints would hide a second commit.
         "invoice_payments (payment text, invoice bigint)",
         "transfer_requests (sender bigint, id text)",
-        "bookings (id bigserial, customer bigint, idempotency_key uuid, cents bigint)",
+        "debits (customer bigint, idempotency_key uuid, paid boolean)",
         "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",
-        "accounts AS SELECT generate_series(1, 2)::bigint AS id, 100::bigint AS cents",
+        "accounts AS SELECT unnest(ARRAY[1, 2, 7])::bigint AS id, 100::bigint AS cents",
     ] {
         postgres.query(&format!("CREATE TABLE {table}"));
     }
@@ -48,8 +48,7 @@ async fn ended(calls: [Call; 3]) -> Vec<anyhow::Error> {
 /// Each body will wait at its last statement, until the returned transaction ends. The transfer has then debited its sender.
 async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
     let mut gate = db.begin().await.unwrap();
-    let close =
-        "LOCK bookings, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
+    let close = "LOCK debits, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
     sqlx::raw_sql(close).execute(&mut *gate).await.unwrap();
     gate
 }
@@ -88,7 +87,7 @@ async fn refused_transfers_and_opposite_directions_keep_the_sum() {
     let (there, back) = tokio::join!(send("a", 1, 2, 30), send("a", 2, 1, 10));
     assert!(there.unwrap() && back.unwrap());
     let balances = postgres.query("SELECT cents FROM accounts ORDER BY id");
-    assert_eq!(balances, "80\n120");
+    assert_eq!(balances, "80\n120\n100");
 }
 
 #[tokio::test]

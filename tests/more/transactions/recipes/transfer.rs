@@ -1,17 +1,44 @@
 use lock_runtime::distributed_lock;
 
 /// Returns `false` if the balance is too low. That is stored too, so a retry gets the same answer.
-#[distributed_lock(keys = ["account:{from}", "account:{to}"], idempotency_key = "transfer:{from}:{id}", ttl = "8s", wait = "5s", max_hold = "30s",
-    remember = "365d", request = &(&id, to, cents), database = db, transaction = tx, redis = optional)]
-async fn transfer(db: sqlx::PgPool, id: String, from: i64, to: i64, cents: u32) -> anyhow::Result<bool> {
-    let request = sqlx::query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)");
-    request.bind(from).bind(&id).execute(&mut *tx).await?;
-    let cents = i64::from(cents);
-    let debit = sqlx::query("UPDATE accounts SET cents = cents - $1 WHERE id = $2 AND cents >= $1");
-    if debit.bind(cents).bind(from).execute(&mut *tx).await?.rows_affected() == 0 {
+#[distributed_lock(
+    keys = ["account:{from}", "account:{to}"],
+    idempotency_key = "transfer:{from}:{id}",
+    ttl = "8s",
+    wait = "5s",
+    max_hold = "30s",
+    remember = "365d",
+    request = &(&id, to, cents),
+    database = db,
+    transaction = tx,
+    redis = optional,
+)]
+async fn transfer(
+    db: sqlx::PgPool,
+    id: String,
+    from: i64,
+    to: i64,
+    cents: u32,
+) -> anyhow::Result<bool> {
+    sqlx::query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)")
+        .bind(from)
+        .bind(&id)
+        .execute(&mut *tx)
+        .await?;
+
+    let debit = sqlx::query("UPDATE accounts SET cents = cents - $1 WHERE id = $2 AND cents >= $1")
+        .bind(i64::from(cents))
+        .bind(from)
+        .execute(&mut *tx)
+        .await?;
+    if debit.rows_affected() == 0 {
         return Ok(false);
     }
-    let credit = sqlx::query("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING id");
-    credit.bind(cents).bind(to).fetch_one(tx).await?;
+
+    sqlx::query("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING id")
+        .bind(i64::from(cents))
+        .bind(to)
+        .fetch_one(tx)
+        .await?;
     Ok(true)
 }

@@ -1,21 +1,21 @@
-//! The test of `docs/payments.md`, with that page's `pay`. `main.rs` runs it with a server.
+//! The test of `docs/payments.md`, with that page's `debit`. `main.rs` runs it with a server.
 
-include!("../../../more/transactions/recipes/pay.rs");
+include!("../../../more/transactions/recipes/debit.rs");
 
 use lock_runtime::LockManager;
 
 #[sqlx::test]
-async fn a_retry_gets_the_first_booking(db: sqlx::PgPool) -> anyhow::Result<()> {
-    let key = uuid::Uuid::from_u128(1);
-    let first = LockManager::in_memory()
-        .scope(pay(db.clone(), 7, key, 100))
+async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
+    query("INSERT INTO accounts VALUES (7, 100)")
+        .execute(&db)
         .await?;
-    // Another manager simulates another replica.
-    let other = LockManager::in_memory();
-    let retry = other.scope(pay(db.clone(), 7, key, 100)).await?;
-    assert_eq!(retry, first);
-    let next_key = uuid::Uuid::from_u128(2);
-    let next = other.scope(pay(db, 7, next_key, 100)).await?;
-    assert_ne!(next, first, "another idempotency key makes another booking");
+
+    // Each call has its own manager, which simulates another replica.
+    let pay = |id| LockManager::in_memory().scope(debit(db.clone(), 7, Uuid::from_u128(id), 50));
+
+    assert!(pay(1).await?);
+    assert!(pay(1).await?, "a retry gets the first result");
+    assert!(pay(2).await?, "the retry has cost nothing");
+    assert!(!pay(3).await?, "the account is empty");
     Ok(())
 }

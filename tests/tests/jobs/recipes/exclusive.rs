@@ -1,11 +1,21 @@
 use lock_runtime::{LockError, LockManager, distributed_lock};
 
-#[distributed_lock(key = "cron:import-changes", ttl = "30s", cron = "*/5 * * * *", max_hold = "2h")]
+#[distributed_lock(
+    key = "cron:import-changes",
+    ttl = "30s",
+    cron = "*/5 * * * *",
+    max_hold = "2h"
+)]
 async fn import_changes() -> Result<(), LockError> {
     import("changes").await
 }
 
-#[distributed_lock(key = "cron:import-all", ttl = "30s", cron = "0 3 * * *", max_hold = "2h")]
+#[distributed_lock(
+    key = "cron:import-all",
+    ttl = "30s",
+    cron = "0 3 * * *",
+    max_hold = "2h"
+)]
 async fn import_all() -> Result<(), LockError> {
     import("all").await
 }

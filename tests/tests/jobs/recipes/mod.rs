@@ -14,6 +14,8 @@ fn the_pages_print_these_recipes() {
         include_str!("exclusive.rs"),
         include_str!("leader.rs"),
         include_str!("month.rs"),
+        include_str!("sequence.rs"),
+        include_str!("fortnight.rs"),
         include_str!("setting.rs"),
         include_str!("../../../more/jobs/recipes/tenants.rs"),
         include_str!("../../../more/jobs/recipes/mailing.rs"),
@@ -247,5 +249,46 @@ mod leader {
         TAKES.set(DAY);
         until("01 00:02").await;
         assert_eq!(begun().last().expect("a term"), "01 00:01");
+    }
+}
+
+mod sequence_and_fortnight {
+    use crate::jobs::pods::*;
+
+    async fn step() -> anyhow::Result<()> {
+        work().await;
+        Ok(())
+    }
+
+    mod sequence {
+        use super::{step as import, step as report, *};
+        include!("sequence.rs");
+
+        #[tokio::test(start_paused = true)]
+        async fn the_report_follows_a_whole_import_even_after_a_rollout() {
+            TAKES.set(MINUTE * 10);
+            let old = start(|locks| tokio::spawn(locks.repeat(nightly)));
+            until("01 03:02").await;
+            start(|locks| tokio::spawn(locks.repeat(nightly)));
+            stop(old).await;
+            until("01 04:00").await;
+            assert_eq!(begun(), ["01 03:00", "01 03:02", "01 03:12"]);
+        }
+    }
+
+    mod fortnight {
+        use super::{step as prepare_payslips, *};
+        include!("fortnight.rs");
+
+        #[tokio::test(start_paused = true)]
+        async fn it_runs_every_second_wednesday_on_new_pods() {
+            for day in 1..=31 {
+                until(&format!("{day:02} 03:01")).await;
+                for _replica in 0..2 {
+                    pod().scope(payroll()).await.unwrap();
+                }
+            }
+            assert_eq!(begun(), ["01 03:01", "15 03:01", "29 03:01"]);
+        }
     }
 }

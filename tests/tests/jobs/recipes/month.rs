@@ -1,5 +1,9 @@
-use std::sync::{Arc, atomic::{AtomicU32, Ordering}};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering},
+};
 use std::time::{Duration, UNIX_EPOCH};
+
 use lock_runtime::{LockManager, distributed_lock};
 
 const YEAR_2030: Duration = Duration::from_secs(1_893_456_000);
@@ -8,7 +12,12 @@ const YEAR_2030: Duration = Duration::from_secs(1_893_456_000);
 struct Billing(AtomicU32);
 
 impl Billing {
-    #[distributed_lock(key = "cron:reminders", ttl = "30s", cron = "0 3 * * MON-FRI", max_hold = "30m")]
+    #[distributed_lock(
+        key = "cron:reminders",
+        ttl = "30s",
+        cron = "0 3 * * MON-FRI",
+        max_hold = "30m"
+    )]
     async fn remind(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

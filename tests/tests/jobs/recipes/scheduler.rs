@@ -1,4 +1,5 @@
 use std::time::SystemTime;
+
 use lock_runtime::{LockError, distributed_lock};
 
 #[distributed_lock(key = "cron:invoices", ttl = "30s", wait = "1h", tick = due, max_hold = "30m")]

@@ -216,14 +216,18 @@ async fn tls_works_in_a_host_with_ring() {
 #[tokio::test]
 async fn the_job_and_the_periodic_example_run() {
     let (project, source) = readme("job", "A job");
+    // This makes the job due at any time of day.
+    let source = replaced(&source, "max_hold =", r#"catch_up = "25h", max_hold ="#);
     assert_job_prints_errors(&project, &source).await;
-    assert_periodic_job_repeats(&example("periodic", "A periodic job")).await;
+    assert_periodic_job_repeats(&example("periodic", "A job")).await;
 }
 
 async fn assert_job_prints_errors(project: &Project, source: &str) {
     project.build(source);
     let mut job = Peer::start(project.command(Some("memory()")));
     line_with(&mut job, "one replica sends the report").await;
+    job.terminate();
+    assert!(job.finish().await.0.success());
 
     let fleet = Fleet::start(1);
     let wrong = format!("redis://shop:wrong@{}", fleet.servers()[0].name());
@@ -240,8 +244,6 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
     )
     .await;
 
-    // This subscriber takes its filter from `RUST_LOG`.
-    project.build(&replaced(&failing, "fmt().init()", "fmt::init()"));
     let readme = read(&repository().join("README.md"));
     let filter = readme
         .split('`')
@@ -256,9 +258,10 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
 /// No other crate of this project turns on the feature `log` of tracing.
 async fn assert_log_crate_gets_errors(project: &Project) {
     project.cargo(["add", "log"]);
-    let source = block("README.md", "A job", "rust").replace(
-        "tracing_subscriber::fmt().init();",
-        "log::set_logger(&Print).unwrap(); log::set_max_level(log::LevelFilter::Warn);",
+    let source = replaced(
+        &block("README.md", "lock-runtime", "rust"),
+        "let locks =",
+        "log::set_logger(&Print).unwrap(); log::set_max_level(log::LevelFilter::Warn); let locks =",
     );
     project.build(
         &(source
@@ -268,21 +271,22 @@ async fn assert_log_crate_gets_errors(project: &Project) {
         impl log::Log for Print {
             fn enabled(&self, _: &log::Metadata) -> bool { true }
 
-            fn log(&self, record: &log::Record) { println!("{}", record.args()) }
+            fn log(&self, record: &log::Record) { println!("logged: {}", record.args()) }
             fn flush(&self) {}
         }"#),
     );
     let fleet = Fleet::start(1);
     let wrong = format!("redis://shop:wrong@{}", fleet.servers()[0].name());
-    line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
+    let line = line_with(&mut Peer::start(project.command(Some(&wrong))), "password").await;
+    assert!(line.starts_with("logged:"), "{line}");
 }
 
-/// Makes two purchases of the same amount, and prints each one's booking or HTTP status. It retries an outage like a
+/// Makes two purchases of the same amount, and prints each one's result or HTTP status. It retries an outage like a
 /// client, because a busy machine can exceed the pool's timeout.
 const TWO_PURCHASES: &str = r#"
-    async fn buy(key: u128) -> anyhow::Result<i64> {
+    async fn buy(key: u128) -> anyhow::Result<bool> {
         let db = open_database(&std::env::var("DATABASE_URL")?).await?;
-        pay(db, 7, uuid::Uuid::from_u128(key), 500).await
+        debit(db, 7, Uuid::from_u128(key), 500).await
     }
 
     #[tokio::main]
@@ -301,27 +305,26 @@ const TWO_PURCHASES: &str = r#"
 #[tokio::test]
 async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
-    let printed = r#"idempotency_key = "pay:{customer}:{idempotency_key}""#;
-    let account_first = r#"keys = ["account:{customer}", "pay:{customer}:{idempotency_key}"]"#;
-    let without_braces = r#"idempotency_key = "pay:{customer}:idempotency_key""#;
+    let setup = |language| block("docs/payments.md", "Set up the database", language);
+    let printed = "debit:{customer}:{id}";
+    let without_braces = "debit:{customer}:id";
     for (key, second, cents) in [
-        (printed, "Ok(2)", "1000"),
-        (account_first, "Err(422)", "500"),
+        (printed, "Ok(true)", "0"),
         (without_braces, "Err(422)", "500"),
     ] {
-        project.build(&(replaced(&source, printed, key) + TWO_PURCHASES));
+        project.build(&(replaced(&source, printed, key) + &setup("rust") + TWO_PURCHASES));
         let postgres = Postgres::start();
-        postgres.query("CREATE TABLE bookings (id bigserial, customer bigint, idempotency_key uuid, cents bigint)");
+        postgres.query(&(setup("sql") + "INSERT INTO accounts VALUES (7, 1000)"));
         for _try in 0..2 {
             let mut command = project.command(Some("memory()"));
             command.env("DATABASE_URL", postgres.url());
             assert_eq!(
                 Peer::start(command).finish().await.1,
-                ["Ok(1)", second],
+                ["Ok(true)", second],
                 "{key}"
             );
         }
-        assert_eq!(postgres.query("SELECT sum(cents) FROM bookings"), cents);
+        assert_eq!(postgres.query("SELECT cents FROM accounts"), cents);
     }
 }
 

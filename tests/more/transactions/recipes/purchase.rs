@@ -1,0 +1,75 @@
+use std::time::Duration;
+
+use sqlx::postgres::PgPoolOptions;
+
+async fn open_database(url: &str) -> anyhow::Result<PgPool> {
+    let db = PgPoolOptions::new()
+        .acquire_timeout(Duration::from_secs(3)) // below `wait` and your clients' timeout
+        .connect(url)
+        .await?;
+
+    lock_runtime::transaction::create_table(&db).await?;
+    Ok(db)
+}
+
+use axum::extract::{Extension, Json, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use lock_runtime::LockError;
+
+/// Your authentication middleware inserts this into the request's extensions.
+#[derive(Clone)]
+struct Customer(i64);
+
+#[derive(serde::Deserialize)]
+struct Order {
+    cents: u32,
+}
+
+async fn purchase(
+    State(db): State<PgPool>,
+    Extension(Customer(customer)): Extension<Customer>,
+    headers: HeaderMap,
+    Json(order): Json<Order>,
+) -> Result<StatusCode, AppError> {
+    let id = headers
+        .get("Idempotency-Key")
+        .and_then(|key| key.to_str().ok()?.trim_matches('"').parse().ok())
+        .ok_or(AppError::InvalidKey)?;
+
+    if debit(db, customer, id, order.cents).await? {
+        Ok(StatusCode::OK)
+    } else {
+        Ok(StatusCode::PAYMENT_REQUIRED)
+    }
+}
+
+enum AppError {
+    InvalidKey,
+    Lock(LockError),
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for AppError {
+    fn from(error: anyhow::Error) -> Self {
+        match error.downcast() {
+            Ok(error) => Self::Lock(error),
+            Err(error) => Self::Other(error),
+        }
+    }
+}
+
+impl IntoResponse for AppError {
+    fn into_response(self) -> Response {
+        match self {
+            Self::InvalidKey => {
+                (StatusCode::BAD_REQUEST, "Idempotency-Key must be a UUID").into_response()
+            }
+            Self::Lock(error) => error.into_response(),
+            Self::Other(error) => {
+                tracing::error!("request failed: {error:#}");
+                StatusCode::INTERNAL_SERVER_ERROR.into_response()
+            }
+        }
+    }
+}
