@@ -7,6 +7,7 @@ use std::{env, time::Duration};
 use lock_runtime::{LockManager, distributed_lock, install, transaction::create_table};
 use sqlx::sqlite::{SqlitePool, SqlitePoolOptions};
 use sqlx::{query, query_scalar};
+use tracing_subscriber::filter::LevelFilter;
 
 const SCHEMA: &str = "
     CREATE TABLE accounts (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL);
@@ -53,7 +54,7 @@ async fn debit(db: SqlitePool, customer: i64, id: i64, cents: u32) -> anyhow::Re
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
+        .with_max_level(LevelFilter::WARN)
         .init();
 
     let locks = if env::var_os("LOCK_NODES").is_some() {

@@ -62,10 +62,13 @@ pub(crate) async fn with_helpers(pool: PgPool, commits: bool) -> Result<()> {
     isolation = serializable,
 )]
 async fn transfer(db: &PgPool, id: i64) -> Result<()> {
-    let count = sqlx::query_scalar("SELECT count(*) FROM ledger");
-    let before: i64 = count.fetch_one(&mut *tx).await?;
-    let insert = sqlx::query("INSERT INTO ledger (rows_before) VALUES ($1)");
-    insert.bind(before).execute(tx).await?;
+    let before: i64 = sqlx::query_scalar("SELECT count(*) FROM ledger")
+        .fetch_one(&mut *tx)
+        .await?;
+    sqlx::query("INSERT INTO ledger (rows_before) VALUES ($1)")
+        .bind(before)
+        .execute(tx)
+        .await?;
     Ok(())
 }
 

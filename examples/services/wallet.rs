@@ -25,9 +25,12 @@ use crate::shop::Shop;
 pub(crate) async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Outcome> {
     open_wallet(tx, payment.customer).await?;
     let debit =
-        sqlx::query("UPDATE wallets SET cents = cents - $2 WHERE customer = $1 AND cents >= $2");
-    let debit = debit.bind(payment.customer).bind(payment.cents);
-    if debit.execute(&mut *tx).await?.rows_affected() == 0 {
+        sqlx::query("UPDATE wallets SET cents = cents - $2 WHERE customer = $1 AND cents >= $2")
+            .bind(payment.customer)
+            .bind(payment.cents)
+            .execute(&mut *tx)
+            .await?;
+    if debit.rows_affected() == 0 {
         return Ok(Outcome::Declined);
     }
     book_debit(tx, &payment).await
@@ -35,8 +38,7 @@ pub(crate) async fn pay_from_balance(shop: Shop, payment: Payment) -> Result<Out
 
 pub(crate) async fn top_up(tx: &mut PgConnection, payment: &Payment) -> Result<()> {
     open_wallet(tx, payment.customer).await?;
-    let credit = sqlx::query("UPDATE wallets SET cents = cents + $2 WHERE customer = $1");
-    credit
+    sqlx::query("UPDATE wallets SET cents = cents + $2 WHERE customer = $1")
         .bind(payment.customer)
         .bind(payment.cents)
         .execute(tx)
@@ -46,15 +48,18 @@ pub(crate) async fn top_up(tx: &mut PgConnection, payment: &Payment) -> Result<(
 
 /// Creates the customer's wallet if it is missing. For demonstration, each wallet starts with 10,000 cents.
 async fn open_wallet(tx: &mut PgConnection, customer: i64) -> Result<()> {
-    let insert = sqlx::query("INSERT INTO wallets VALUES ($1, 10000) ON CONFLICT DO NOTHING");
-    insert.bind(customer).execute(tx).await?;
+    sqlx::query("INSERT INTO wallets VALUES ($1, 10000) ON CONFLICT DO NOTHING")
+        .bind(customer)
+        .execute(tx)
+        .await?;
     Ok(())
 }
 
 /// Records the debit as a completed payment. Do not call other services here, because a rollback cannot undo such calls.
 async fn book_debit(tx: &mut PgConnection, payment: &Payment) -> Result<Outcome> {
-    let next = sqlx::query_scalar("SELECT nextval('debit_numbers')");
-    let number: i64 = next.fetch_one(&mut *tx).await?;
+    let number: i64 = sqlx::query_scalar("SELECT nextval('debit_numbers')")
+        .fetch_one(&mut *tx)
+        .await?;
     let outcome = Outcome::Charge(number.try_into()?);
     sqlx::query("INSERT INTO payments (id, customer, cents, outcome) VALUES ($1, $2, $3, $4)")
         .bind(&payment.id)

@@ -49,14 +49,21 @@ async fn pay_without_attribute(db: SqlitePool, order: Order) -> Result<i64> {
 }
 
 async fn charge_and_issue(tx: &mut SqliteConnection, order: Order) -> Result<i64> {
-    let charge = sqlx::query("INSERT INTO charges (client, euros) VALUES ($1, $2)");
-    charge.bind(order.id).bind(PRICE).execute(&mut *tx).await?;
+    sqlx::query("INSERT INTO charges (client, euros) VALUES ($1, $2)")
+        .bind(order.id)
+        .bind(PRICE)
+        .execute(&mut *tx)
+        .await?;
     if order.pause == Pause::Halfway {
         writeln!(stdout(), "charged in the books, but there is no ticket yet")?;
         tokio::time::sleep(Duration::from_secs(30)).await;
     }
-    let issue = sqlx::query_scalar("INSERT INTO tickets (client) VALUES ($1) RETURNING id");
-    Ok(issue.bind(order.id).fetch_one(tx).await?)
+    Ok(
+        sqlx::query_scalar("INSERT INTO tickets (client) VALUES ($1) RETURNING id")
+            .bind(order.id)
+            .fetch_one(tx)
+            .await?,
+    )
 }
 
 /// Processes orders until standard input is closed.

@@ -1,6 +1,6 @@
 //! Error messages name a fix that is safe to follow.
 
-use lock_runtime::{LockManager, install};
+use lock_runtime::{LockError, LockManager, install};
 use lock_tests::{
     DEADLINE, RedisServer, SentinelDeployment, eventually_async, patient_builder, ready,
 };
@@ -108,4 +108,20 @@ async fn full_nodes_advise_a_separate_redis() {
     for part in ["no room for a new result", "separate Redis", "noeviction"] {
         assert!(error.contains(part), "{error}");
     }
+}
+
+#[tokio::test]
+async fn the_guide_gets_an_http_status_out_of_anyhow() {
+    let status = |error: anyhow::Error| error.downcast_ref().map_or(500, LockError::http_status);
+    let outage = LockManager::unavailable()
+        .lock("k")
+        .acquire()
+        .await
+        .unwrap_err();
+    assert_eq!(status(outage.into()), 503);
+    assert_eq!(status(anyhow::anyhow!("declined")), 500);
+    let guide = include_str!("../../../docs/payment-details.md");
+    assert!(
+        guide.contains("error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)")
+    );
 }

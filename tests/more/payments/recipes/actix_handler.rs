@@ -2,17 +2,15 @@
 //!
 //! `examples/services` builds this program, because that package compiles actix-web.
 
-use std::io;
-use std::net::TcpListener;
-use std::sync::OnceLock;
-use std::time::Duration;
+use std::{io, net::TcpListener, time::Duration};
 
-use actix_web::error::InternalError;
-use actix_web::http::StatusCode;
-use actix_web::web::{Path, ServiceConfig, post};
-use actix_web::{App, HttpServer};
-use lock_runtime::{LockError, LockManager, distributed_lock, install, stop_signal};
+use actix_web::{App, HttpServer, error::InternalError, http::StatusCode, web::Path};
+use lock_runtime::{LockError, LockManager, distributed_lock, stop_signal};
+
+use actix_web::web::{ServiceConfig, post};
+use lock_runtime::install;
 use sqlx::PgPool;
+use std::sync::OnceLock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::sleep;
