@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 
 use super::config::{Sentinels, ServerConfig};
 use super::connection::{
-    Address, Connection, Evidence, NOT_REDIS, NameLookup, RunningDriver, Timeouts, Transport,
-    explain,
+    Address, Connection, Evidence, NameLookup, RunningDriver, Timeouts, Transport, explain,
 };
+use super::unexpected::NOT_REDIS;
 use crate::node::ServerErrorKind;
 use crate::node::connect_error::{ConnectError, DownCause};
 

@@ -11,11 +11,12 @@ use redis::{FromRedisValue, Value};
 use super::facts::{Facts, Missing, Security};
 use crate::node::redis::commands::NOTHING;
 use crate::node::redis::config::{Endpoint, ServerConfig};
-use crate::node::redis::connection::{Address, NOT_REDIS, not_redis};
+use crate::node::redis::connection::Address;
 use crate::node::redis::info::read_info;
 use crate::node::redis::keys;
 use crate::node::redis::keys::key_rule;
 use crate::node::redis::server::Server;
+use crate::node::redis::unexpected::{NOT_REDIS, not_redis};
 use crate::node::{NodeError, ServerErrorKind};
 
 /// The number of `PING`s used to measure the round-trip time.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use redis::{Pipeline, Value};
 
 use crate::node::redis::cluster::Servers;
-use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
+use crate::node::redis::unexpected::not_redis;
 use crate::node::{
     Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredRecord,
     StoredResult,

@@ -6,9 +6,9 @@ use futures_util::future::try_join_all;
 use redis::Value;
 
 use crate::node::redis::cluster::Servers;
-use crate::node::redis::connection::not_redis;
 use crate::node::redis::keys;
 use crate::node::redis::server::Server;
+use crate::node::redis::unexpected::not_redis;
 use crate::node::scanned::Scanned;
 use crate::node::{Deadline, NodeError, Scan, ServerErrorKind};
 

@@ -1,11 +1,8 @@
 //! Builds the Redis commands and script calls for lock requests.
 
 pub(in crate::node) mod encoder;
-mod pairs;
 pub(super) mod responses;
 pub(in crate::node) mod server_error;
-mod survey;
-mod watch;
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,9 +12,6 @@ use crate::node::{
     Action, Fence, Lookup, MAX_AHEAD, NodeCommand, RecordValidity, ResultLookup, StoredValue,
 };
 use encoder::Packed;
-pub(super) use pairs::note_remaining;
-pub(super) use survey::survey;
-pub(super) use watch::watch;
 
 /// A Lua script, which can be called by its hash (`EVALSHA`) or with its source (`EVAL`).
 pub(super) struct Script {

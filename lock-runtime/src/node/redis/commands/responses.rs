@@ -2,7 +2,7 @@
 
 use redis::Value;
 
-use crate::node::redis::connection::not_redis;
+use crate::node::redis::unexpected::not_redis;
 use crate::node::{Answer, NodeError, Token};
 use crate::token::FORCED;
 

@@ -5,16 +5,9 @@ use std::sync::Arc;
 use redis::{ErrorKind, RedisConnectionInfo, RedisError};
 
 use super::{Evidence, TOO_LONG, TOO_LONG_KIND};
-use crate::node::NodeError;
 use crate::node::connect_error::{ConnectError, DownCause};
+use crate::node::redis::unexpected::NOT_REDIS;
 use crate::util::fmt::Visible;
-
-/// The message for an unexpected response. It does not quote the response, which may echo secrets that we sent.
-pub(in crate::node::redis) const NOT_REDIS: &str = "the answer is not from a Redis server";
-
-pub(in crate::node::redis) fn not_redis() -> NodeError {
-    NodeError::unusable(NOT_REDIS)
-}
 
 /// Formats an error for operators. A server's error keeps its original wording, which operators recognize.
 pub(in crate::node::redis) fn text(error: &RedisError) -> Arc<str> {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::node::redis::commands::NATIVE_RELEASE;
-use crate::node::redis::connection::NOT_REDIS;
+use crate::node::redis::unexpected::NOT_REDIS;
 use crate::node::testing::ask_if_missing;
 use crate::node::{Content, Kind, Ownership, StoredResult, StoredValue};
 

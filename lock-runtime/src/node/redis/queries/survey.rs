@@ -8,7 +8,7 @@ use std::time::Duration;
 use redis::Value;
 
 use crate::node::redis::cluster::{Servers, send_each};
-use crate::node::redis::connection::not_redis;
+use crate::node::redis::unexpected::not_redis;
 use crate::node::{Deadline, NodeError, Survey};
 
 pub(in crate::node::redis) async fn survey(

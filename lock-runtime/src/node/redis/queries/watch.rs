@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{REGISTER_WAITER, whole_millis};
 use crate::node::redis::admin::inspect::holder;
 use crate::node::redis::cluster::{Servers, send_each};
-use crate::node::redis::connection::not_redis;
+use crate::node::redis::commands::{REGISTER_WAITER, whole_millis};
 use crate::node::redis::keys;
+use crate::node::redis::unexpected::not_redis;
 use crate::node::{Deadline, NodeError, Position, Watched};
 
 /// The TTL of the list of waiters. A listed waiter renews it whenever it registers again, usually several times per

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::Pair;
+use super::Server;
+use crate::node::redis::commands::Pair;
 use crate::node::redis::connection::{QueuedRequest, text};
 use crate::node::redis::keys;
-use crate::node::redis::server::Server;
 use crate::node::{Action, NodeCommand, ServerErrorKind};
 
 impl Server {
-    pub(in crate::node::redis) fn pair_for(&self, queued: &QueuedRequest) -> Option<Pair> {
+    pub(super) fn pair_for(&self, queued: &QueuedRequest) -> Option<Pair> {
         let NodeCommand { action, owner, .. } = &*queued.request;
         match action {
             // `ASKING` applies to only one command, so it cannot precede a pair.
@@ -39,7 +39,7 @@ impl Server {
     }
 
     /// Stops using `DELEX` or `DELIFEQ` if this response shows that the server does not accept it.
-    pub(in crate::node::redis) fn check_native_release(&self, response: Value) {
+    pub(super) fn check_native_release(&self, response: Value) {
         if let Err(error) = response.extract_error()
             && let ServerErrorKind::UnknownCommand | ServerErrorKind::CommandNotPermitted =
                 ServerErrorKind::read(&text(&error))
@@ -50,7 +50,7 @@ impl Server {
 }
 
 /// Passes a busy lock's remaining TTL to the caller, from the responses to an acquire and to the `PTTL` after it.
-pub(in crate::node::redis) fn note_remaining(request: &NodeCommand, acquire: &Value, pttl: &Value) {
+pub(super) fn note_remaining(request: &NodeCommand, acquire: &Value, pttl: &Value) {
     if let (Some(remaining), &Value::Int(millis)) = (request.owner.remaining.get(), pttl)
         && is_held(acquire)
     {
