@@ -84,7 +84,7 @@ pub(super) async fn break_tie(split: Round) -> Result<Grant, NotAcquired> {
         if let Some(free) = first_free_node(&round, &ranks, &refusing)
             && round.ask_one(free).await
         {
-            round.ask(|_| true);
+            round.ask_all();
             match lead(&round, until).await {
                 Decision::Split => {}
                 decision => return round.conclude(decision).await,
@@ -109,7 +109,7 @@ pub(super) async fn acquire_in_order(
     let may_fail = ranks.len() - majority(ranks.len());
     for &first in ranks.iter().take(may_fail + 1) {
         if round.ask_one(first).await {
-            round.ask(|_| true);
+            round.ask_all();
             let decision = lead(&round, tie_break_deadline(quorum, request.ttl)).await;
             return round.conclude(decision).await;
         }
@@ -141,7 +141,7 @@ async fn lead(round: &Round, until: Instant) -> Decision {
             decision => return decision,
         }
         sleep(backoff(retry)).await;
-        round.ask(|_| true);
+        round.ask_all();
     }
     round.wait_for_decision().await
 }

@@ -40,7 +40,7 @@ impl Quorum {
                 Box::pin(round.probe_first()).await?;
             }
             // 2. Send the request to all nodes.
-            round.ask(|_| true);
+            round.ask_all();
             // 3. Count the votes.
             let mut decision = round.wait_for_decision().await;
             if decision != Decision::Granted

@@ -46,6 +46,11 @@ impl Round {
         })
     }
 
+    /// Requests the lock from all nodes that have not granted it.
+    pub(crate) fn ask_all(&self) {
+        self.ask(|_| true);
+    }
+
     /// Requests the lock from the chosen nodes that have not granted it.
     pub(crate) fn ask(&self, chosen: impl Fn(usize) -> bool) {
         self.send_acquire(self.request.lookup, |node, reply| {
@@ -161,6 +166,26 @@ impl Round {
     /// Returns the lock if a quorum granted it, its fencing token (if any) is accepted and the lease is still valid.
     /// Otherwise, returns the reason and releases any partial grants.
     pub(crate) async fn conclude(mut self, decision: Decision) -> Result<Grant, NotAcquired> {
+        self.count_outcome(decision);
+        if decision != Decision::Granted {
+            self.wait_after_objection(decision).await;
+            return Err(self.fail(decision));
+        }
+
+        if self.grant.fence.is_some() {
+            // Further requests for an expired lock would fail, and the error would blame the nodes.
+            self.grant.check_validity()?;
+        }
+        match self.request.lookup {
+            Some(lookup) => lookup.finish(&mut self).await?,
+            None => self.settle_fence().await?,
+        }
+        self.grant.check_validity()?;
+        self.grant.was_granted = true;
+        Ok(self.grant)
+    }
+
+    fn count_outcome(&self, decision: Decision) {
         match decision {
             Decision::Granted => telemetry::count_attempt(QuorumOutcome::Granted),
             Decision::Busy | Decision::Done => telemetry::count_attempt(QuorumOutcome::Busy),
@@ -169,32 +194,26 @@ impl Round {
             Decision::Split => telemetry::count_attempt(QuorumOutcome::Split),
             Decision::NoQuorum => telemetry::count_attempt(QuorumOutcome::Failed),
         }
+    }
+
+    /// If a node has objected, waits for the others, which show whether the request or only that node is at fault.
+    async fn wait_after_objection(&self, decision: Decision) {
         if decision == Decision::NoQuorum
             && self.read(|replies| replies.iter().flatten().flatten().any(is_objection))
         {
-            // The remaining responses show whether the request is at fault, or only the node that objected.
             self.replies.wait_for_all().await;
         }
-        if decision != Decision::Granted {
-            let not_acquired = self.not_acquired(decision);
-            if decision == Decision::Done
-                || decision == Decision::Busy && self.request.remaining.is_some()
-            {
-                self.release_after_answers();
-            }
-            return Err(not_acquired);
+    }
+
+    /// Releases any partial grants, and returns why the lock was not acquired.
+    fn fail(mut self, decision: Decision) -> NotAcquired {
+        let not_acquired = self.not_acquired(decision);
+        if decision == Decision::Done
+            || decision == Decision::Busy && self.request.remaining.is_some()
+        {
+            self.release_after_answers();
         }
-        if self.grant.fence.is_some() {
-            // Further requests for an expired lock would fail, and the error would blame the nodes.
-            self.grant.check_time()?;
-        }
-        match self.request.lookup {
-            Some(lookup) => lookup.finish(&mut self).await?,
-            None => self.settle_fence().await?,
-        }
-        self.grant.check_time()?;
-        self.grant.was_granted = true;
-        Ok(self.grant)
+        not_acquired
     }
 
     /// Ends a failed round. If every response so far is a rejection, the remaining nodes are unlikely to grant the

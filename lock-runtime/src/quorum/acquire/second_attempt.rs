@@ -44,7 +44,7 @@ impl Round {
     ///
     /// Returns the round's error if too few nodes respond to the release, which indicates a real outage.
     pub(super) async fn withdraw(mut self, decision: Decision) -> Result<(), NotAcquired> {
-        let (error, release_timeout) = match self.grant.check_time() {
+        let (error, release_timeout) = match self.grant.check_validity() {
             Err(late) if decision == Decision::Granted => {
                 (late.into(), self.grant.quorum.node_timeout)
             }

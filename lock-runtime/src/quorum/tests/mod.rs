@@ -171,7 +171,7 @@ async fn an_attempt_that_is_dropped_releases_all_nodes() {
 async fn a_node_gets_no_second_request_before_it_has_answered() {
     let (nodes, quorum) = three();
     let round = Round::new(&quorum, &plain_lock(&"k".into())).expect("a token");
-    round.ask(|_| true);
+    round.ask_all();
     {
         let mut deciding = std::pin::pin!(round.wait_for_decision());
         let _ = futures_util::poll!(&mut deciding);
@@ -182,7 +182,7 @@ async fn a_node_gets_no_second_request_before_it_has_answered() {
             "the third node decides"
         );
     }
-    round.ask(|_| true);
+    round.ask_all();
     let mut deciding = std::pin::pin!(round.wait_for_decision());
     let _ = futures_util::poll!(&mut deciding);
     let asked = nodes.each_ref().map(|node| node.asked());

@@ -112,7 +112,7 @@ async fn needs_release(loses_first_answer: bool) -> bool {
             .reply_to(0)
             .send(Err(NodeError::unusable("no answer")));
     }
-    round.ask(|_| true);
+    round.ask_all();
     assert_eq!(round.wait_for_decision().await, Decision::Done);
     round.grant.owner.sent_to.contains(0)
 }
