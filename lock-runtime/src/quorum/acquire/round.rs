@@ -114,13 +114,16 @@ impl Round {
 
     /// Excludes the nodes that rejected the request from the release.
     fn exclude_rejecting_nodes(&self) {
-        // An earlier request may have taken the lock on a node that now reports the work as done.
-        let has_no_earlier_grant = !self.may_have_earlier_grant.load(Ordering::Relaxed);
+        let may_have_earlier_grant = self.may_have_earlier_grant.load(Ordering::Relaxed);
         self.replies.read(|replies| {
             for (node, reply) in replies.iter().enumerate() {
-                if let (Some(Ok(Answer::Held(_))), _) | (Some(Ok(Answer::Done(_))), true) =
-                    (reply, has_no_earlier_grant)
-                {
+                let may_have_our_lock = match reply {
+                    Some(Ok(Answer::Held(_))) => false,
+                    // An earlier request may have taken the lock on a node that now reports the work as done.
+                    Some(Ok(Answer::Done(_))) => may_have_earlier_grant,
+                    _ => true,
+                };
+                if !may_have_our_lock {
                     self.grant.owner.sent_to.clear(node);
                 }
             }
