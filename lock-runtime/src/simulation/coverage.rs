@@ -57,7 +57,7 @@ pub(super) enum Situation {
     /// A call acquired a lock after the nodes had refused its own manager's background release of that lock.
     FollowedOwnRelease,
     /// An acquire was retried after a broken connection or a client pause.
-    SecondAttempt,
+    SecondRound,
     /// A waiter found the list of waiters full.
     Crowded,
 }
@@ -89,7 +89,7 @@ impl Situation {
 
     const OF_LOCKS: [Self; 16] = [
         Self::Crowded,
-        Self::SecondAttempt,
+        Self::SecondRound,
         Self::Acquired,
         Self::AcquiredAfterFaults,
         Self::HandedOver,

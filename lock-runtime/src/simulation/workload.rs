@@ -150,8 +150,8 @@ impl Worker {
         let handed_over = self.manager.stats().handed_over;
         let recorder = &mut self.shared.network().recorder;
         recorder.finished_workers += 1;
-        let second_attempts = self.manager.inner.quorum.second_attempts.get();
-        recorder.record_total(self.client, Situation::SecondAttempt, second_attempts);
+        let second_rounds = self.manager.inner.quorum.second_rounds.get();
+        recorder.record_total(self.client, Situation::SecondRound, second_rounds);
         recorder.record_total(self.client, Situation::HandedOver, handed_over);
     }
 

@@ -11,7 +11,7 @@ mod contention;
 mod probe;
 pub(super) mod request;
 pub(super) mod round;
-mod second_attempt;
+mod second_round;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl Quorum {
                 may_repeat = false;
                 Box::pin(round.withdraw(decision)).await?;
                 #[cfg(test)]
-                self.second_attempts.add();
+                self.second_rounds.add();
                 continue;
             }
             // 4. Return the lock if it has a majority and is still valid.
