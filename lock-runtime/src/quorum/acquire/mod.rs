@@ -46,7 +46,7 @@ impl Quorum {
             if decision != Decision::Granted
                 && let Some(lookup) = request.lookup
             {
-                decision = Box::pin(lookup.repair(&round, decision)).await;
+                decision = Box::pin(lookup.clear_outdated_records(&round, decision)).await;
             }
             if round.needs_tie_break(decision) {
                 self.counters.split_votes.add();

@@ -88,7 +88,7 @@ impl Round {
         let decision = self.tally().await;
         match self.request.lookup {
             Some(lookup) if !matches!(decision, Decision::Granted | Decision::Done) => {
-                Box::pin(lookup.follow_up(self, decision)).await
+                Box::pin(lookup.ask_despite_partial_result(self, decision)).await
             }
             _ => decision,
         }

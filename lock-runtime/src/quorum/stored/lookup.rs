@@ -31,16 +31,29 @@ impl Lookup {
         !has_period && count(replies, is_grant) > 0
     }
 
-    /// Follows up on a vote that neither granted the lock nor proved the work done, and returns the new decision.
-    pub(in crate::quorum) async fn follow_up(self, round: &Round, decision: Decision) -> Decision {
+    /// Requests the lock again if only some nodes have a result, so that it can be written back. Returns the new decision.
+    /// A job needs no such step, because the nodes do not have to agree on its record.
+    pub(in crate::quorum) async fn ask_despite_partial_result(
+        self,
+        round: &Round,
+        decision: Decision,
+    ) -> Decision {
         match self {
             Self::Job(_) => decision,
             Self::Result(_) => result_round::ask_to_settle(round, decision).await,
         }
     }
 
-    /// Repairs the nodes that rejected the request because of an outdated value, and returns the new decision.
-    pub(in crate::quorum) async fn repair(self, round: &Round, decision: Decision) -> Decision {
+    /// Clears a job's record on the nodes that missed an operator's clearing, and returns the new decision. An outdated
+    /// result is overwritten like any other partial one.
+    ///
+    /// The paths in `contention` skip this, because a plain round does it: one comes before every tie-break, and a waiting
+    /// caller's last attempt is one.
+    pub(in crate::quorum) async fn clear_outdated_records(
+        self,
+        round: &Round,
+        decision: Decision,
+    ) -> Decision {
         match self {
             Self::Job(_) => job_round::clear_outdated(round, decision).await,
             Self::Result(_) => decision,
