@@ -49,7 +49,7 @@ impl Quorum {
             let slot = self.begin_attempt(&request).await?;
             request.has_priority = true;
             let outcome = match request.lookup {
-                Some(Lookup::Result(ResultLookup::First { .. })) => {
+                Some(Lookup::Result(ResultLookup::First { .. } | ResultLookup::BeforeStoring)) => {
                     self.acquire_and_settle(&request, strategy).await
                 }
                 _ => self.dispatch(&request, strategy).await,
@@ -75,8 +75,7 @@ impl Quorum {
         request: &AcquireRequest,
         strategy: Strategy,
     ) -> Result<Grant, NotAcquired> {
-        // A call that stores its result on the nodes asks for no room at first. The reservation determines the amount.
-        let stores = request.lookup == Some(Lookup::Result(ResultLookup::First { room: Some(0) }));
+        let stores = request.lookup == Some(Lookup::Result(ResultLookup::BeforeStoring));
         let (reservation, room) = stores
             .then(|| self.reserved_memory.reserve(self.runtime.now()))
             .unzip();

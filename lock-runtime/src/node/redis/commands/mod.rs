@@ -241,6 +241,7 @@ fn acquire_unless_done(
         Lookup::Result(recall) => {
             let (name, room) = match recall {
                 ResultLookup::First { room } => ("first", room),
+                ResultLookup::BeforeStoring => ("first", None),
                 ResultLookup::IgnoreResult => ("over", None),
                 ResultLookup::Clear => ("clear", None),
             };
