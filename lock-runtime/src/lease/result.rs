@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use crate::lease::LeaseInner;
 use crate::local_queue::Turn;
 use crate::node::{Content, Kind, StoredValue};
-use crate::quorum::Grant;
+use crate::quorum::{Grant, Proposed};
 use crate::telemetry::{CALL_LINES, ResultOutcome, report};
 
 /// Receives the stored result if the nodes chose another run's result. Otherwise, the channel closes once the caller
@@ -39,11 +39,15 @@ impl FreshResult {
         let marks = grant.marks().filter(|_| lease.has_requested_mark());
         let mut storing = grant.store(Arc::clone(&self.content), options.result_ttl(), is_held);
         Arc::clone(&quorum).runtime.spawn(async move {
-            let (outcome, result) = match storing.chosen().await {
-                Ok(chosen) if chosen.content != self.content => (ResultOutcome::Superseded, chosen),
-                Ok(own) if own.content.kind == Kind::NoValue => (ResultOutcome::WithoutValue, own),
-                Ok(own) => (ResultOutcome::Fresh, own),
-                Err(own) => {
+            let (outcome, result) = match storing.outcome().await {
+                Proposed::Chosen(chosen) if chosen.content != self.content => {
+                    (ResultOutcome::Superseded, chosen)
+                }
+                Proposed::Chosen(own) if own.content.kind == Kind::NoValue => {
+                    (ResultOutcome::WithoutValue, own)
+                }
+                Proposed::Chosen(own) => (ResultOutcome::Fresh, own),
+                Proposed::Unconfirmed(own) => {
                     quorum.counters.results_unconfirmed.add();
                     (ResultOutcome::Unconfirmed, own)
                 }
