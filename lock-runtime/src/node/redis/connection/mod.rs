@@ -120,6 +120,30 @@ pub(super) struct QueuedRequest {
     pub(super) is_overdue: bool,
 }
 
+impl QueuedRequest {
+    /// A request whose response is the node's final outcome.
+    pub(super) fn direct(request: Arc<NodeCommand>, reply: ReplyTo) -> Self {
+        Self {
+            request,
+            reply,
+            is_asking: false,
+            is_final: true,
+            sends_source: false,
+            declares_waiters: true,
+            is_pair: false,
+            is_overdue: false,
+        }
+    }
+
+    /// A request that may still be redirected or wait for replicas.
+    pub(super) fn routed(request: Arc<NodeCommand>, reply: ReplyTo) -> Self {
+        Self {
+            is_final: false,
+            ..Self::direct(request, reply)
+        }
+    }
+}
+
 /// A handle for queueing commands. Clones share the same connection.
 #[derive(Clone)]
 pub(super) struct Connection(Arc<Shared>);
