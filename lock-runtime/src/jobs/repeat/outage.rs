@@ -1,0 +1,80 @@
+//! What `repeat` does while a job's database is down. During a grace period, that job holds up the later jobs in the
+//! closure. Afterwards, it is skipped so that they can overtake it.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use super::feedback::{JobId, JobReport};
+use super::plan::Plan;
+
+#[derive(Default)]
+pub(super) struct DatabaseOutage {
+    /// The end of the current outage's grace period.
+    grace_end: Option<Instant>,
+    /// How many jobs the previous call reached, while later jobs are overtaking.
+    reached_jobs: usize,
+}
+
+/// A call of the closure in which a job found its database down.
+#[derive(Clone, Copy)]
+pub(super) struct AffectedCall {
+    /// When the first such job got its lock.
+    since: Instant,
+    reached_jobs: usize,
+    has_failed: bool,
+}
+
+impl AffectedCall {
+    pub(super) fn find(reports: &HashMap<JobId, JobReport>, has_failed: bool) -> Option<Self> {
+        let waiting = reports.values().filter(|it| it.waits_for_database());
+        Some(Self {
+            since: waiting.map(|it| it.at).min()?,
+            reached_jobs: reports.len(),
+            has_failed,
+        })
+    }
+}
+
+impl DatabaseOutage {
+    /// Adjusts the jobs' pauses after a call. Returns whether to call again at once, so that later jobs can overtake.
+    pub(super) fn update(
+        &mut self,
+        call: Option<AffectedCall>,
+        plans: &mut HashMap<JobId, Plan>,
+        now: Instant,
+    ) -> bool {
+        self.update_grace_period(call, plans);
+        if self.grace_end.is_some_and(|end| now < end) {
+            // Without its pause, the failing job is retried instead of skipped, which keeps the jobs in order.
+            for plan in plans.values_mut() {
+                plan.pause.take_if(|pause| pause.forces_skip);
+            }
+        } else if let Some(call) = call.filter(|call| self.has_made_progress(call)) {
+            self.reached_jobs = call.reached_jobs;
+            return true;
+        }
+
+        self.reached_jobs = 0;
+        for pause in plans.values_mut().filter_map(|plan| plan.pause.as_mut()) {
+            pause.forces_skip = false;
+        }
+        false
+    }
+
+    /// All jobs share one grace period, because separate ones would add up. It starts when the failing job got its lock,
+    /// because waiting for a connection also delays the later jobs.
+    fn update_grace_period(&mut self, call: Option<AffectedCall>, plans: &HashMap<JobId, Plan>) {
+        let is_down = plans.values().any(|plan| plan.is_database_down);
+        let end = || {
+            let grace = plans.values().map(|plan| plan.grace).min()?;
+            call?.since.checked_add(grace)
+        };
+        self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);
+    }
+
+    /// Whether the call failed later than the previous one. Without this condition, a job whose key changes with each
+    /// call would cause a busy loop.
+    fn has_made_progress(&self, call: &AffectedCall) -> bool {
+        call.has_failed && call.reached_jobs > self.reached_jobs
+    }
+}
