@@ -40,7 +40,7 @@ impl Lookup {
     ) -> Decision {
         match self {
             Self::Job(_) => decision,
-            Self::Result(_) => result_round::ask_to_settle(round, decision).await,
+            Self::Result(_) => result_round::ask_for_write_back(round, decision).await,
         }
     }
 

@@ -5,11 +5,11 @@
 //!
 //! 1. **A result is [`chosen`]** once a majority has it under the same token. The caller returns it without the lock.
 //! 2. **If only some nodes have a result**, and no other caller blocks a majority, the caller requests the lock
-//!    regardless: [`ask_to_settle`].
+//!    regardless: [`ask_for_write_back`].
 //! 3. **A granted round ensures that a majority has accepted its token**, and finds the latest result: [`prepare`].
-//! 4. **A caller that finds a result does not run its function.** Instead, it *settles* the result by writing it back
-//!    under its own token: [`Quorum::acquire_and_settle`]. Otherwise the function runs, and [`result`](super::result)
-//!    stores its value with the release. A caller without a fencing token cannot settle, so it retries with one.
+//! 4. **A caller that finds a result does not run its function.** Instead, it writes the result back
+//!    under its own token: [`Quorum::acquire_or_write_back`]. Otherwise the function runs, and [`result`](super::result)
+//!    stores its value with the release. A caller without a fencing token cannot write, so it retries with one.
 //!
 //! A caller that may store a new result also [reserves memory](super::reserved_memory) for it, and a node without that
 //! room responds with `Full`.
@@ -50,7 +50,7 @@ impl Quorum {
             request.has_priority = true;
             let outcome = match request.lookup {
                 Some(Lookup::Result(ResultLookup::First { .. } | ResultLookup::BeforeStoring)) => {
-                    self.acquire_and_settle(&request, strategy).await
+                    self.acquire_or_write_back(&request, strategy).await
                 }
                 _ => self.dispatch(&request, strategy).await,
             };
@@ -68,9 +68,9 @@ impl Quorum {
         }
     }
 
-    /// Acquires the lock, or returns the stored result as `Done`. A request without a fencing token cannot settle a
+    /// Acquires the lock, or returns the stored result as `Done`. A request without a fencing token cannot write back a
     /// result that is not yet chosen, so it gets the lock in that case too.
-    async fn acquire_and_settle(
+    async fn acquire_or_write_back(
         self: &Arc<Self>,
         request: &AcquireRequest,
         strategy: Strategy,
@@ -87,7 +87,7 @@ impl Quorum {
         if request.fence_count == 0 {
             return Ok(grant);
         }
-        let mut grant = grant.settle().await?;
+        let mut grant = grant.write_back().await?;
         if room.flatten().is_some() {
             self.reserved_memory.record_passed_check(grant.sent);
         }
@@ -119,14 +119,14 @@ pub(super) fn chosen(result_lookup: ResultLookup, replies: &[Reply]) -> Option<S
 
 /// Handles a round in which the nodes neither granted the lock nor agreed on a result. If some have a result and a
 /// majority is within reach, requests the lock regardless, so that the caller can write that result back.
-pub(super) async fn ask_to_settle(round: &Round, decision: Decision) -> Decision {
+pub(super) async fn ask_for_write_back(round: &Round, decision: Decision) -> Decision {
     if decision == Decision::NoQuorum
         && round.read(|replies| replies.contains(&Some(Ok(Answer::Full))))
     {
         // An outstanding response may contain a result. Even full nodes grant the lock for writing it back.
         round.replies.wait_for_all().await;
     }
-    if !round.read(may_settle) {
+    if !round.read(may_write_back) {
         return decision;
     }
     round.send_acquire(
@@ -198,7 +198,7 @@ fn may_resend_own_result(round: &Round, stored: &[u64]) -> bool {
 }
 
 /// Whether some node has a result, and a majority would grant the lock for writing that result back.
-fn may_settle(replies: &[Reply]) -> bool {
+fn may_write_back(replies: &[Reply]) -> bool {
     let has_result = count(replies, |answer| {
         matches!(answer, Ok(Answer::Done(StoredValue::Result(_))))
     }) > 0;

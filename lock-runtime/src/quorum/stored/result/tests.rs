@@ -66,7 +66,7 @@ async fn store(node: &Arc<dyn Node>, result: StoredValue) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_result_that_arrives_after_a_full_node_and_a_failed_one_is_settled() {
+async fn a_result_that_arrives_after_a_full_node_and_a_failed_one_is_written_back() {
     let round = Round::new(&quorum(&[&unavailable(), &node(), &node()]), &request()).unwrap();
     let asked = round.replies.mark_pending(|_, _| true);
     let mut replies: Vec<ReplyTo> = asked.map(|node| round.replies.reply_to(node)).collect();
@@ -157,7 +157,7 @@ async fn a_retry_proposes_no_older_value_under_the_token_of_its_result() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_that_is_outbid_settles_the_later_value_under_a_new_token() {
+async fn a_retry_that_is_outbid_writes_back_the_later_value_under_a_new_token() {
     let (own, chosen) = retry_next_to(|own| own + 1).await;
     assert!(chosen.token > own.token + 1);
     assert_ne!(chosen.content, own.content);
