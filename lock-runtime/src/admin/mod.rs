@@ -101,7 +101,7 @@ pub(crate) async fn force_release(
         let responses = task_quorum.force_release(&taken, index, max_ttl).await;
         let reached = responses.iter().filter(|response| response.is_ok()).count();
         report(move || {
-            tracing::debug!(key = taken.as_str(), "the lock that is taken by force");
+            tracing::debug!(key = taken.as_str(), "force-released this lock");
             tracing::warn!(nodes = reached, "lock taken by force");
         });
         responses
@@ -145,11 +145,11 @@ pub(crate) async fn clear(
         if result.is_ok() {
             report(move || match what {
                 Clear::LastRun => {
-                    tracing::debug!(key = cleared.as_str(), "the job whose last run was cleared");
+                    tracing::debug!(key = cleared.as_str(), "cleared this job's last run");
                     tracing::warn!("last run of a job cleared, so the job runs again");
                 }
                 Clear::Result => {
-                    tracing::debug!(key = cleared.as_str(), "the lock whose result was cleared");
+                    tracing::debug!(key = cleared.as_str(), "cleared this key's result");
                     tracing::warn!("stored result cleared, so the function runs again");
                 }
             });
