@@ -113,7 +113,7 @@ async fn a_correct_deployment_has_no_findings() {
 }
 
 #[tokio::test]
-async fn a_replica_and_a_second_address_of_a_server_are_reported() {
+async fn a_replica_is_reported() {
     let fleet = Fleet::of([recommended(), recommended(), recommended()]);
     fleet.bootstrap().await;
     let servers = fleet.servers();
@@ -131,7 +131,13 @@ async fn a_replica_and_a_second_address_of_a_server_are_reported() {
     let found = only(&report, &[servers[1].name()], kind);
     assert!(found.contains(&servers[0].name()), "{found}");
     assert_eq!(report.servers[1].state, ServerState::Refused);
+}
 
+#[tokio::test]
+async fn a_second_address_of_a_server_is_reported() {
+    let fleet = Fleet::of([recommended(), recommended(), recommended()]);
+    fleet.bootstrap().await;
+    let servers = fleet.servers();
     let proxy = Proxy::start(&servers[0]);
     proxy.set(Mode::Refuse);
     let urls = [servers[0].url(), proxy.url(), servers[2].url()];
@@ -193,16 +199,19 @@ async fn replicas_that_do_not_confirm_locks_or_are_missing_are_reported() {
     );
 }
 
-/// A silent node delays the check only a little, and locks still work.
-#[tokio::test]
-async fn unavailable_nodes_are_reported() {
+/// Three servers, and a manager that has taken a lock on them.
+async fn deployment_in_use() -> (Fleet, LockManager) {
     let (fleet, _) = deployment_with(recommended()).await;
     let locks = fleet.builder().node_timeout(Duration::from_millis(500));
     let locks = locks.build().unwrap();
-    let [first, second, _] = fleet.servers() else {
-        unreachable!("three servers")
-    };
     cycle(&locks, "k", TTL).await;
+    (fleet, locks)
+}
+
+#[tokio::test]
+async fn a_stopped_node_is_reported_until_it_is_back() {
+    let (fleet, locks) = deployment_in_use().await;
+    let first = &fleet.servers()[0];
     first.kill();
     eventually_async(DEADLINE, "the node is reported as down", || async {
         let report = check(&locks).await;
@@ -229,6 +238,13 @@ async fn unavailable_nodes_are_reported() {
         }
     })
     .await;
+}
+
+/// It delays the check only a little, and locks still work.
+#[tokio::test]
+async fn a_silent_node_is_reported() {
+    let (fleet, locks) = deployment_in_use().await;
+    let first = &fleet.servers()[0];
     first.pause();
     let asked = Instant::now();
     let checking = check(&locks);
@@ -239,8 +255,14 @@ async fn unavailable_nodes_are_reported() {
     assert!(taken < Duration::from_secs(10), "{taken:?}");
     let kind = FindingKind::Down(DownCause::Silent);
     only(&report, &[first.name()], (Severity::Warning, kind));
+}
 
-    second.kill();
+#[tokio::test]
+async fn a_missing_quorum_is_reported() {
+    let (fleet, locks) = deployment_in_use().await;
+    let first = &fleet.servers()[0];
+    first.pause();
+    fleet.servers()[1].kill();
     eventually_async(DEADLINE, "the missing quorum is reported", || async {
         let report = check(&locks).await;
         let no_quorum = report.findings.iter().any(|finding| {
