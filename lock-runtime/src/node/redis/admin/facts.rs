@@ -7,6 +7,8 @@ use crate::node::VotingState;
 use crate::node::connect_error::ConnectError;
 use crate::node::redis::keys;
 
+pub(crate) use crate::node::redis::info::Info;
+
 /// The result of examining one server. Only a Cluster node can have more than one.
 #[derive(Clone, Debug)]
 pub(crate) struct Diagnosis {
@@ -95,26 +97,6 @@ impl Missing {
             },
         }
     }
-}
-
-/// Selected fields of the `INFO` response. A field that the server omits is `None` or empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Info {
-    /// `redis` or `valkey`.
-    pub(crate) product: String,
-    pub(crate) version: String,
-    /// The major and minor Redis version that the server is compatible with.
-    pub(crate) compatible_with: Option<(u32, u32)>,
-    pub(crate) replicas: Option<usize>,
-    /// The `INFO` fields that are needed to detect a restart or promotion, but that the server omits.
-    pub(crate) missing_for_restarts: Vec<&'static str>,
-    pub(crate) has_aof: Option<bool>,
-    /// The persistence files (append-only file or snapshot) whose last write failed.
-    pub(crate) disk_errors: Vec<&'static str>,
-    pub(crate) maxmemory: Option<u64>,
-    pub(crate) used_memory: Option<u64>,
-    pub(crate) eviction: String,
-    pub(crate) evicted: Option<u64>,
 }
 
 #[cfg(test)]

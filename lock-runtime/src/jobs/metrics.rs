@@ -1,0 +1,13 @@
+//! The metrics that both a job's call and `repeat` update.
+
+use crate::error::LastRun;
+use crate::manager::ManagerInner;
+use crate::options::LockOptions;
+
+/// Updates the job's last-success and overdue metrics from a last-run record.
+pub(super) fn note_success(manager: &ManagerInner, options: &LockOptions, last: &LastRun) {
+    let metrics = manager.meters.of(options.name);
+    metrics.succeeded(last.age);
+    metrics
+        .overdue(|| options.overdue_after(last.age, last.due(), manager.quorum.wall_clock.now()));
+}
