@@ -1,7 +1,7 @@
 //! A cache of the keys that a manager recently found busy, or for which a parallel acquisition found a stored result. A
 //! call that needs one of them requests its keys sequentially.
 //!
-//! The table has a fixed size, so a new key evicts the one in its entry. A wrong entry is harmless, because it only
+//! The table has a fixed size, so a new key evicts the one in its bucket. A wrong entry is harmless, because it only
 //! affects whether keys are requested in parallel.
 
 use std::sync::Mutex;
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 use crate::key::LockKey;
 use crate::util::mutex::Locked;
 
-const ENTRIES: u16 = 1024;
+const BUCKETS: u16 = 1024;
 
 /// How long a key stays in the cache after it was last added.
 const ENTRY_TTL: Duration = Duration::from_secs(30);
 
 /// A key's hash, and when the key was last added.
-type BusyEntry = Mutex<Option<(u64, Instant)>>;
+type KeyBucket = Mutex<Option<(u64, Instant)>>;
 
-pub(super) struct BusyKeys(Box<[BusyEntry]>);
+pub(super) struct BusyKeys(Box<[KeyBucket]>);
 
 impl Default for BusyKeys {
     fn default() -> Self {
-        Self((0..ENTRIES).map(|_| BusyEntry::default()).collect())
+        Self((0..BUCKETS).map(|_| KeyBucket::default()).collect())
     }
 }
 
@@ -35,17 +35,17 @@ impl std::fmt::Debug for BusyKeys {
 impl BusyKeys {
     pub(super) fn add(&self, key: &LockKey, now: Instant) {
         let hash = key.digest();
-        *self.entry(hash).locked() = Some((hash, now));
+        *self.bucket(hash).locked() = Some((hash, now));
     }
 
     pub(super) fn has(&self, key: &LockKey, now: Instant) -> bool {
         let hash = key.digest();
-        let known = *self.entry(hash).locked();
+        let known = *self.bucket(hash).locked();
         known
             .is_some_and(|(busy, at)| busy == hash && now.saturating_duration_since(at) < ENTRY_TTL)
     }
 
-    fn entry(&self, hash: u64) -> &BusyEntry {
-        &self.0[usize::try_from(hash % u64::from(ENTRIES)).unwrap_or(0)]
+    fn bucket(&self, hash: u64) -> &KeyBucket {
+        &self.0[usize::try_from(hash % u64::from(BUCKETS)).unwrap_or(0)]
     }
 }

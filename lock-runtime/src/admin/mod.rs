@@ -101,7 +101,7 @@ pub(crate) async fn force_release(
         let responses = task_quorum.force_release(&taken, index, max_ttl).await;
         let reached = responses.iter().filter(|response| response.is_ok()).count();
         report(move || {
-            tracing::debug!(key = taken.as_str(), "force-released this lock");
+            tracing::debug!(key = taken.as_str(), "force release requested for this key");
             tracing::warn!(nodes = reached, "lock taken by force");
         });
         responses

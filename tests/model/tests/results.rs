@@ -89,7 +89,7 @@ fn a_node_must_refuse_a_result_after_a_larger_token() {
 }
 
 #[test]
-fn a_holder_must_settle_the_result_that_it_finds() {
+fn a_holder_must_write_back_the_result_that_it_finds() {
     finds_violation(SAME, AGAIN.with(Flaw::HolderKeepsOwnResult));
 }
 

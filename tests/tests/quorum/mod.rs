@@ -16,7 +16,7 @@ mod overload;
 mod promoted_replica;
 mod releases;
 mod restarts;
-mod second_attempt;
+mod second_round;
 mod split_votes;
 
 use lock_runtime::{Lease, LockError, LockManager, Vote};

@@ -49,11 +49,16 @@ impl DatabaseOutage {
             for plan in plans.values_mut() {
                 plan.pause.take_if(|pause| pause.forces_skip);
             }
-        } else if let Some(call) = call.filter(|call| self.has_made_progress(call)) {
+            self.reached_jobs = 0;
+            return false;
+        }
+
+        if let Some(call) = call.filter(|call| self.has_made_progress(call)) {
             self.reached_jobs = call.reached_jobs;
             return true;
         }
 
+        // No job is left to overtake, so the failing jobs are no longer skipped on their behalf.
         self.reached_jobs = 0;
         for pause in plans.values_mut().filter_map(|plan| plan.pause.as_mut()) {
             pause.forces_skip = false;
@@ -72,8 +77,8 @@ impl DatabaseOutage {
         self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);
     }
 
-    /// Whether the call failed later than the previous one. Without this condition, a job whose key changes with each
-    /// call would cause a busy loop.
+    /// Whether the call failed, but reached more jobs than the previous one. Without this condition, a job whose key
+    /// changes with each call would cause a busy loop.
     fn has_made_progress(&self, call: &AffectedCall) -> bool {
         call.has_failed && call.reached_jobs > self.reached_jobs
     }

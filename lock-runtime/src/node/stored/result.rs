@@ -90,8 +90,8 @@ pub(crate) enum ResultLookup {
         /// check.
         room: Option<usize>,
     },
-    /// Like `First`, for a call that will store its own result on the nodes. Each attempt replaces this with `First`,
-    /// once it knows how much room to ask for.
+    /// Like `First`, for a call that will store its own result on the nodes. `acquire_or_write_back` replaces it
+    /// with `First`, once it knows how much room to ask for.
     BeforeStoring,
     /// The node grants a free lock even if it has a readable result or its memory is full.
     IgnoreResult,

@@ -88,7 +88,7 @@ impl Round {
         let decision = self.tally().await;
         match self.request.lookup {
             Some(lookup) if !matches!(decision, Decision::Granted | Decision::Done) => {
-                Box::pin(lookup.ask_despite_partial_result(self, decision)).await
+                Box::pin(lookup.ask_for_write_back(self, decision)).await
             }
             _ => decision,
         }
@@ -208,7 +208,7 @@ impl Round {
         }
     }
 
-    /// Releases any partial grants, and returns why the lock was not acquired.
+    /// Returns why the lock was not acquired. Dropping the round releases any partial grants.
     fn fail(mut self, decision: Decision) -> NotAcquired {
         let not_acquired = self.not_acquired(decision);
         if decision == Decision::Done

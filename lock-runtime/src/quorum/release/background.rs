@@ -1,6 +1,6 @@
 //! Tracks background releases, which no call waits for, until they are confirmed or abandoned.
 //!
-//! The table has a fixed size. If a key's entry is occupied, the call waits for its release instead, which bounds the
+//! The table has a fixed size. If a key's bucket is occupied, the call waits for its release instead, which bounds the
 //! number of background releases.
 //!
 //! The next request for a key follows its release on the same connection. However, a release may have to be resent, for
@@ -22,42 +22,45 @@ use crate::util::mutex::Locked;
 
 const MAX_RELEASES: u16 = 4096;
 
-type ReleaseEntry = Mutex<Weak<Inbox<ReleaseCollector>>>;
+type ReleaseBucket = Mutex<Weak<Inbox<ReleaseCollector>>>;
 
 /// The table of background releases, allocated on first use.
 #[derive(Debug, Default)]
-pub(crate) struct Background(OnceLock<Box<[ReleaseEntry]>>);
+pub(crate) struct Background(OnceLock<Box<[ReleaseBucket]>>);
 
 impl Background {
-    /// Moves an unfinished release to the background if its key's entry is free.
+    /// Moves an unfinished release to the background if its key's bucket is free.
     pub(in crate::quorum) fn add(&self, release: &Release) {
-        self.0
-            .get_or_init(|| (0..MAX_RELEASES).map(|_| ReleaseEntry::default()).collect());
-        let Some(entry) = self.entry(release.key()) else {
+        self.0.get_or_init(|| {
+            (0..MAX_RELEASES)
+                .map(|_| ReleaseBucket::default())
+                .collect()
+        });
+        let Some(bucket) = self.bucket(release.key()) else {
             return;
         };
-        let mut entry = entry.locked();
+        let mut bucket = bucket.locked();
         // A release that has already failed stays in the foreground, so that its call reports the failure.
-        if !release.0.is_decided() && entry.upgrade().is_none_or(|earlier| has_ended(&earlier)) {
+        if !release.0.is_decided() && bucket.upgrade().is_none_or(|earlier| has_ended(&earlier)) {
             release
                 .0
                 .collector
                 .is_in_background
                 .store(true, Ordering::Release);
-            *entry = Arc::downgrade(&release.0);
+            *bucket = Arc::downgrade(&release.0);
         }
     }
 
     /// Returns this key's background release, if it is still unconfirmed.
     pub(crate) fn pending(&self, key: &LockKey) -> Option<PendingRelease> {
-        let inbox = self.entry(key)?.locked().upgrade()?;
+        let inbox = self.bucket(key)?.locked().upgrade()?;
         (inbox.collector.releasing.key == *key && !has_ended(&inbox))
             .then_some(PendingRelease(inbox))
     }
 
-    fn entry(&self, key: &LockKey) -> Option<&ReleaseEntry> {
-        let entries = self.0.get()?;
-        entries.get(usize::try_from(key.digest() % u64::from(MAX_RELEASES)).ok()?)
+    fn bucket(&self, key: &LockKey) -> Option<&ReleaseBucket> {
+        let buckets = self.0.get()?;
+        buckets.get(usize::try_from(key.digest() % u64::from(MAX_RELEASES)).ok()?)
     }
 }
 

@@ -33,7 +33,7 @@ impl Lookup {
 
     /// Requests the lock again if only some nodes have a result, so that it can be written back. Returns the new decision.
     /// A job needs no such step, because the nodes do not have to agree on its record.
-    pub(in crate::quorum) async fn ask_despite_partial_result(
+    pub(in crate::quorum) async fn ask_for_write_back(
         self,
         round: &Round,
         decision: Decision,
@@ -47,8 +47,8 @@ impl Lookup {
     /// Clears a job's record on the nodes that missed an operator's clearing, and returns the new decision. An outdated
     /// result is overwritten like any other partial one.
     ///
-    /// The paths in `contention` skip this, because a plain round does it: one comes before every tie-break, and a waiting
-    /// caller's last attempt is one.
+    /// Only `run_round` calls this. A tie-break always follows such a round, and a caller that contacts the nodes in order
+    /// returns to `run_round` before it gives up.
     pub(in crate::quorum) async fn clear_outdated_records(
         self,
         round: &Round,

@@ -41,7 +41,7 @@ pub struct Protocol {
 /// What a call does with the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It settles the result that it finds, or runs its body.
+    /// It writes back the result that it finds, or runs its body.
     Call,
     /// It finds a receipt in the database, or runs its body. The nodes get no result.
     Transaction,

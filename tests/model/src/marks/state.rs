@@ -168,7 +168,7 @@ impl State {
         Some(())
     }
 
-    /// `release_result.lua`. A call that only settles a result deletes no marks.
+    /// `release_result.lua`. A call that only writes back a result deletes no marks.
     pub(super) fn release(&mut self, id: usize, node: usize) -> Option<()> {
         let (call, node) = (&mut self.calls[id], &mut self.nodes[node]);
         let record = call.record?;

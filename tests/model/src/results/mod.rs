@@ -38,7 +38,7 @@ pub struct Protocol {
 /// What an attempt does with the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It settles the result that it finds, or runs its body.
+    /// It writes back the result that it finds, or runs its body.
     Call,
     /// The same, with a longer time for `remember`.
     LongCall,

@@ -121,7 +121,7 @@ impl Model for System {
     }
 }
 
-/// Whether a majority would settle a cleared result after all short lives are over.
+/// Whether a majority would write back a cleared result after all short lives are over.
 fn comes_back(state: &State) -> bool {
     state.is_cleared()
         && (0..NODES).any(|away| {

@@ -240,7 +240,7 @@ async fn a_stopped_node_is_reported_until_it_is_back() {
     .await;
 }
 
-/// It delays the check only a little, and locks still work.
+/// A silent node delays the check only a little, and locks still work.
 #[tokio::test]
 async fn a_silent_node_is_reported() {
     let (fleet, locks) = deployment_in_use().await;

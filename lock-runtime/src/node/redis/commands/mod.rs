@@ -241,7 +241,8 @@ fn acquire_unless_done(
         Lookup::Result(recall) => {
             let (name, room) = match recall {
                 ResultLookup::First { room } => ("first", room),
-                ResultLookup::BeforeStoring => ("first", None),
+                // An attempt replaces this variant. If one did not, the node would still check that it is not full.
+                ResultLookup::BeforeStoring => ("first", Some(0)),
                 ResultLookup::IgnoreResult => ("over", None),
                 ResultLookup::Clear => ("clear", None),
             };

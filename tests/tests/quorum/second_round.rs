@@ -50,7 +50,7 @@ async fn a_request_that_arrived_before_the_reset_neither_blocks_the_call_nor_lea
 }
 
 #[tokio::test]
-async fn the_second_attempt_has_a_new_owner_token() {
+async fn the_second_round_has_a_new_owner_token() {
     let fleet = Fleet::start(1).behind_proxies();
     let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
     server.set_config("slowlog-log-slower-than", "0");
