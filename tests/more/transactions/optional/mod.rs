@@ -251,7 +251,7 @@ async fn each_refusal_names_its_way_out() {
             refused!(lock().hold_at_least(SECOND)).err(),
             "remove hold_at_least",
         ),
-        (refused!(keys()).err(), "add `request`"),
+        (refused!(keys()).err(), "add a `request` that contains"),
         (
             refused!(lock().remember(HOUR)).unwrap().err(),
             "`database` without `transaction`",
