@@ -29,6 +29,8 @@ struct Ledger {
     held: BTreeSet<String>,
     /// What a charge gets in place of its answer.
     instead: Option<String>,
+    /// The body of the response to every lookup.
+    lookup: Option<&'static str>,
     hides_charges: bool,
     declines_all: bool,
 }
@@ -87,6 +89,10 @@ impl Provider {
     /// Charges are made, but get this text.
     pub(super) fn answer_with(&self, text: Option<String>) {
         self.ledger.send_modify(|ledger| ledger.instead = text);
+    }
+
+    pub(super) fn answer_lookups_with(&self, body: &'static str) {
+        self.ledger.send_modify(|ledger| ledger.lookup = Some(body));
     }
 
     /// A lookup finds nothing.
@@ -194,6 +200,10 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
     let (mut answer, id, process) = (String::new(), &request.id, request.process);
     ledger.send_modify(|ledger| {
         let Action::Charge { cents, has_key } = request.action else {
+            if let Some(body) = ledger.lookup {
+                answer = http("200 OK", body);
+                return;
+            }
             let charges = ledger.charges.get(id).filter(|_| !ledger.hides_charges);
             let found = |number| {
                 http(

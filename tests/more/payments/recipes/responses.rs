@@ -34,6 +34,27 @@ async fn a_status_that_is_not_final_is_never_booked() {
 }
 
 #[tokio::test]
+async fn a_declined_retry_is_closed_once_its_lookup_reports_a_failure() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let _process = service.start().await;
+    backend.provider.decline_all(true);
+    backend.provider.lose_answers(true);
+    assert_eq!(service.retry("2:a").await.unwrap().0, 500);
+    backend.provider.lose_answers(false);
+
+    for (lookup, status) in [
+        (r#"{"status":"pending"}"#, 500),
+        (r#"{"status":"succeeded"}"#, 500),
+        (r#"{"status":"failed"}"#, 402),
+    ] {
+        backend.provider.answer_lookups_with(lookup);
+        assert_eq!(service.retry("2:a").await.unwrap().0, status, "{lookup}");
+    }
+    assert_eq!(backend.booking("2:a").await.unwrap(), r#""declined""#);
+}
+
+#[tokio::test]
 async fn a_rejection_closes_the_payment_only_if_it_answers_the_first_request() {
     let backend = Backend::start(1).await;
     let service = backend.service("axum");
