@@ -1,13 +1,16 @@
 impl Service {
     async fn transfer(self: Arc<Self>, from: u64) -> Result<impl Reply, Failure> {
         let __lock_name = "transfer";
-        let () = app::locks::__private::arguments::keys;
-        let () = app::locks::__private::arguments::ttl;
-        let () = app::locks::__private::arguments::wait;
-        let () = app::locks::__private::arguments::hold_at_least;
-        let () = app::locks::__private::arguments::manager;
-        let () = app::locks::__private::arguments::name;
-        let () = app::locks::__private::arguments::on_busy;
+        {
+            use app::locks::__private::arguments as __lock_arguments;
+            let () = __lock_arguments::keys;
+            let () = __lock_arguments::ttl;
+            let () = __lock_arguments::wait;
+            let () = __lock_arguments::hold_at_least;
+            let () = __lock_arguments::manager;
+            let () = __lock_arguments::name;
+            let () = __lock_arguments::on_busy;
+        }
         let __lock_keys = [
             app::locks::__private::IntoKey::into_key(
                 app::locks::__private::format!("account:{from}"),

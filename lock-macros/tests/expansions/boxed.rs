@@ -9,10 +9,13 @@ impl Service {
                 let __lock_name = ::lock_runtime::__private::concat!(
                     ::lock_runtime::__private::module_path!(), "::", "count"
                 );
-                let () = ::lock_runtime::__private::arguments::key;
-                let () = ::lock_runtime::__private::arguments::ttl;
-                let () = ::lock_runtime::__private::arguments::wait;
-                let () = ::lock_runtime::__private::arguments::on_busy;
+                {
+                    use ::lock_runtime::__private::arguments as __lock_arguments;
+                    let () = __lock_arguments::key;
+                    let () = __lock_arguments::ttl;
+                    let () = __lock_arguments::wait;
+                    let () = __lock_arguments::on_busy;
+                }
                 let __lock_keys = [
                     ::lock_runtime::__private::IntoKey::into_key(
                         ::lock_runtime::__private::format!("{0}", self.r#region),

@@ -3,13 +3,16 @@ impl Service {
         let __lock_name = ::lock_runtime::__private::concat!(
             ::lock_runtime::__private::module_path!(), "::", "write"
         );
-        let () = ::lock_runtime::__private::arguments::key;
-        let () = ::lock_runtime::__private::arguments::ttl;
-        let () = ::lock_runtime::__private::arguments::on_lost;
-        let () = ::lock_runtime::__private::arguments::extend;
-        let () = ::lock_runtime::__private::arguments::max_hold;
-        let () = ::lock_runtime::__private::arguments::lease;
-        let () = ::lock_runtime::__private::arguments::fenced;
+        {
+            use ::lock_runtime::__private::arguments as __lock_arguments;
+            let () = __lock_arguments::key;
+            let () = __lock_arguments::ttl;
+            let () = __lock_arguments::on_lost;
+            let () = __lock_arguments::extend;
+            let () = __lock_arguments::max_hold;
+            let () = __lock_arguments::lease;
+            let () = __lock_arguments::fenced;
+        }
         let __lock_keys = [::lock_runtime::__private::IntoKey::into_key(id)];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
             .ttl(::lock_runtime::__private::Duration::from_millis(8000u64))

@@ -12,8 +12,11 @@ impl Service {
         let __lock_name = ::lock_runtime::__private::concat!(
             ::lock_runtime::__private::module_path!(), "::", "pay"
         );
-        let () = ::lock_runtime::__private::arguments::key;
-        let () = ::lock_runtime::__private::arguments::ttl;
+        {
+            use ::lock_runtime::__private::arguments as __lock_arguments;
+            let () = __lock_arguments::key;
+            let () = __lock_arguments::ttl;
+        }
         let __lock_keys = [
             ::lock_runtime::__private::IntoKey::into_key(
                 ::lock_runtime::__private::format!("order:{0}", order.r#id),

@@ -3,9 +3,12 @@ impl Service {
         let __lock_name = ::lock_runtime::__private::concat!(
             ::lock_runtime::__private::module_path!(), "::", "report"
         );
-        let () = ::lock_runtime::__private::arguments::key;
-        let () = ::lock_runtime::__private::arguments::ttl;
-        let () = ::lock_runtime::__private::arguments::on_busy;
+        {
+            use ::lock_runtime::__private::arguments as __lock_arguments;
+            let () = __lock_arguments::key;
+            let () = __lock_arguments::ttl;
+            let () = __lock_arguments::on_busy;
+        }
         let __lock_keys = [::lock_runtime::__private::IntoKey::into_key("report")];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
             .ttl(::lock_runtime::__private::Duration::from_millis(3600000u64));

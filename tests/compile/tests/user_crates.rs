@@ -210,6 +210,22 @@ fn the_attribute_adds_and_hides_no_warnings() {
 }
 
 #[test]
+fn a_renamed_crate_causes_no_warning_about_absolute_paths() {
+    let source = r#"
+        #![deny(clippy::absolute_paths, unused)]
+        use locks::{LockError, distributed_lock};
+
+        #[distributed_lock(crate = locks, key = "k", ttl = "8s", wait = "1s")]
+        pub async fn guarded() -> Result<(), LockError> {
+            Ok(())
+        }
+    "#;
+    let mut workspace = Workspace::new("absolute-paths");
+    workspace.member("absolute-paths", "2024", "locks", source);
+    assert_clean(&workspace.cargo(&["clippy"]));
+}
+
+#[test]
 fn a_crate_may_shadow_every_name_that_the_attribute_uses() {
     let mut workspace = Workspace::new("shadowed-names");
     for edition in EDITIONS {
