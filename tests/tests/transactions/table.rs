@@ -23,3 +23,21 @@ async fn only_the_call_that_creates_the_table_logs_it() {
     create_table(&sqlite().await).await.unwrap();
     assert_eq!(lines(), 3);
 }
+
+#[tokio::test]
+async fn the_table_is_created_without_access_to_the_catalog() {
+    let postgres = Postgres::start();
+    postgres.query(
+        "CREATE ROLE restricted; GRANT CREATE ON SCHEMA public TO restricted;
+         REVOKE SELECT ON pg_tables, pg_class FROM PUBLIC",
+    );
+    let db = connect(&postgres.url(), 1).await;
+    sqlx::query("SET ROLE restricted")
+        .execute(&db)
+        .await
+        .unwrap();
+
+    create_table(&db).await.unwrap();
+    let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'lock_claims_v1'";
+    assert_eq!(postgres.query(owner), "restricted");
+}
