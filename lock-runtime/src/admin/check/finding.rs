@@ -79,7 +79,8 @@ pub enum FindingKind {
     NoMemoryLimit,
     /// The server rejects writes.
     RefusesWrites,
-    /// The only node has Redis replicas, but none is required to acknowledge a lock.
+    /// The only node has Redis replicas, but none is required to acknowledge a lock. As a
+    /// [`Problem`](Severity::Problem), it means that a node uses active replication, where both sides grant locks.
     ReplicasNotAsked,
     /// The node has fewer replicas than are required to acknowledge a lock.
     TooFewReplicas,

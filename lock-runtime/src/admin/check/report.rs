@@ -46,6 +46,7 @@ pub struct ServerReport {
     pub version: Option<Arc<str>>,
     /// The number of Redis replicas, if known.
     pub replicas: Option<usize>,
+    is_active_replica: bool,
 }
 
 /// The state of a server.
@@ -114,6 +115,7 @@ impl ServerReport {
             round_trip: None,
             version: None,
             replicas: None,
+            is_active_replica: false,
         };
         match &server.found {
             ServerFound::Embedded => report.version = Some("embedded".into()),
@@ -132,6 +134,7 @@ impl ServerReport {
                     report.version = (!info.version.is_empty())
                         .then(|| format!("{} {}", info.product, info.version).into());
                     report.replicas = info.replicas;
+                    report.is_active_replica = info.is_active_replica;
                 }
             }
         }
@@ -140,6 +143,7 @@ impl ServerReport {
 
     fn role(&self) -> String {
         match self.replicas {
+            _ if self.is_active_replica => "active replica".to_owned(),
             None => "-".to_owned(),
             Some(0) => "primary".to_owned(),
             Some(1) => "primary, 1 replica".to_owned(),

@@ -166,6 +166,16 @@ impl Findings {
     }
 
     fn check_replicas(&mut self, node: &Arc<str>, info: &Info, needed: usize) {
+        if info.is_active_replica {
+            self.add(
+                Some(node),
+                (Severity::Problem, Kind::ReplicasNotAsked),
+                "it is an active replica, so another server accepts writes to the same keys",
+                "both sides can grant the same lock, even without a failure",
+                "use a server without active replication, or three independent ones",
+            );
+            return;
+        }
         let replicas = |count| match count {
             1 => "1 replica".to_owned(),
             _ => format!("{count} replicas"),

@@ -447,3 +447,27 @@ fn the_table_shows_why_a_node_has_no_vote() {
     assert_eq!(report.servers[0].state, ServerState::Votes);
     assert!(report.to_string().contains("\n1 of 1 node votes"));
 }
+
+#[test]
+fn an_active_replica_of_keydb_is_a_problem() {
+    let keydb = crate::node::redis::info::read_info(
+        "role:active-replica\r\nmaster_link_status:up\r\nslave_read_only:0\r\nconnected_slaves:1\r\n",
+    );
+    for (nodes, needs_replicas) in [(1, 0), (1, 1), (3, 0)] {
+        let server = changed(|facts| {
+            facts.info = Ok(keydb.clone());
+            facts.needs_replicas = needs_replicas;
+        });
+        let report = Report::new(&first_of(nodes, server));
+        let text = report.to_string();
+        assert!(!report.is_safe(), "{text}");
+        assert!(
+            text.contains("both sides can grant the same lock"),
+            "{text}"
+        );
+        assert!(
+            !text.contains("replicas=1") && !text.contains("primary, 1"),
+            "{text}"
+        );
+    }
+}
