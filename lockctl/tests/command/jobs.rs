@@ -158,6 +158,7 @@ async fn a_repeated_command_that_stops_for_a_shutdown_is_no_error() {
         replica.terminate();
         log += &assert_end(&mut replica, 0).await;
         assert!(log.contains("stopped for a shutdown"), "{log}");
+        assert!(!log.contains("shutting down:"), "{log}");
         assert!(
             !log.contains("ERROR") && !log.contains("manager started"),
             "{log}"

@@ -6,7 +6,13 @@ use super::text::{anchor, files, pages, read, repository};
 const EXCERPTS: [(&str, &[&str]); 7] = [
     (
         "docs/handlers.md",
-        &["README.md", "tests/more/payments/recipes/actix_handler.rs"],
+        &[
+            "README.md",
+            "tests/more/payments/recipes/actix_handler.rs",
+            "tests/tests/lease/shutdown/recipes/consumer.rs",
+            "tests/tests/lease/shutdown/recipes/startup.rs",
+            "tests/tests/lease/shutdown/recipes/two_servers.rs",
+        ],
     ),
     ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (

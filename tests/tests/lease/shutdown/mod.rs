@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+mod log;
 mod nested;
 mod other_manager;
+mod recipes;
 mod serve;
+mod several_servers;
 mod time_limit;
 
 /// No key expires during a test.

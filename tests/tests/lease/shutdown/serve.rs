@@ -11,20 +11,23 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 #[expect(
     unsafe_code,
     reason = "only `raise` runs the handler before it returns"
 )]
-fn raise(signal: i32) {
+pub(super) fn raise(signal: i32) {
     lock_tests::require_own_process();
     // SAFETY: `raise` has no preconditions.
     assert_eq!(unsafe { libc::raise(signal) }, 0);
 }
 
 /// Returns once a body that takes `seconds` is running in another task.
-async fn start_body(locks: &LockManager, seconds: u32) -> JoinHandle<Result<(), LockError>> {
+pub(super) async fn start_body(
+    locks: &LockManager,
+    seconds: u32,
+) -> JoinHandle<Result<(), LockError>> {
     let (started, has_started) = tokio::sync::oneshot::channel();
     let body = tokio::spawn(locks.lock("k").run(move |_| {
         started.send(()).unwrap();

@@ -1,0 +1,139 @@
+//! The guide's code for a consumer, two servers and a slow startup.
+
+use super::HOUR;
+use super::serve::{SECOND, raise};
+use libc::SIGTERM;
+use lock_runtime::{LockError, LockManager, StopSignal, distributed_lock, stop_signal};
+use lock_tests::{DEADLINE, Disk, Fleet, eventually};
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+include!("consumer.rs");
+include!("startup.rs");
+include!("two_servers.rs");
+
+/// A broker that delivers each message once per connection, and keeps it until it is acknowledged.
+#[derive(Clone, Default)]
+struct Queue {
+    undelivered: watch::Sender<VecDeque<String>>,
+    acknowledged: watch::Sender<Vec<String>>,
+}
+
+impl Queue {
+    fn with(message: &str) -> Self {
+        let queue = Self::default();
+        queue.undelivered.send_replace([message.to_owned()].into());
+        queue
+    }
+
+    async fn receive(&self) -> anyhow::Result<String> {
+        self.undelivered
+            .subscribe()
+            .wait_for(|it| !it.is_empty())
+            .await?;
+        let mut message = None;
+        self.undelivered.send_modify(|it| message = it.pop_front());
+        Ok(message.unwrap())
+    }
+
+    async fn acknowledge(&self, message: String) -> anyhow::Result<()> {
+        tokio::task::yield_now().await;
+        self.acknowledged.send_modify(|it| it.push(message));
+        Ok(())
+    }
+
+    fn acknowledged(&self) -> usize {
+        self.acknowledged.borrow().len()
+    }
+}
+
+#[distributed_lock(key = "order:{message}", ttl = "30s")]
+async fn process(message: &str) -> anyhow::Result<()> {
+    anyhow::ensure!(message != "invalid", "the message is invalid");
+    if message == "endless" {
+        sleep(HOUR).await;
+    }
+    Ok(())
+}
+
+#[distributed_lock(key = "report", every = "1h")]
+async fn send_report() -> Result<(), LockError> {
+    sleep(10 * SECOND).await;
+    Ok(())
+}
+
+async fn run_migrations() -> anyhow::Result<()> {
+    sleep(10 * SECOND).await;
+    Ok(())
+}
+
+fn routes() -> axum::Router {
+    axum::Router::new()
+}
+
+async fn listener() -> TcpListener {
+    TcpListener::bind("127.0.0.1:0").await.unwrap()
+}
+
+async fn spawn_service(locks: &LockManager, queue: &Queue) -> JoinHandle<anyhow::Result<()>> {
+    lock_tests::require_own_process();
+    tokio::spawn(locks.scope(run(locks.clone(), listener().await, queue.clone())))
+}
+
+#[tokio::test]
+async fn the_consumer_keeps_its_message_through_a_busy_lock_and_an_outage() {
+    let fleet = Fleet::start(1);
+    let (locks, queue) = (fleet.patient_manager().await, Queue::with("7"));
+    let server = &fleet.servers()[0];
+    server.command::<()>(&["SET", "order:7", "other", "PX", "600000"]);
+    let service = spawn_service(&locks, &queue).await;
+    eventually(DEADLINE, "the lock is busy", || locks.stats().busy > 0).await;
+    server.kill();
+    eventually(DEADLINE, "Redis is down", || locks.stats().no_quorum > 0).await;
+    assert_eq!(queue.acknowledged(), 0);
+
+    server.restart(Disk::Lose).await;
+    eventually(DEADLINE, "it is processed", || queue.acknowledged() == 1).await;
+    raise(SIGTERM);
+    service.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_leaves_an_unfinished_message_to_the_broker() {
+    for locks in [LockManager::unavailable(), LockManager::in_memory()] {
+        let queue = Queue::with("endless");
+        let mut service = spawn_service(&locks, &queue).await;
+        timeout(10 * SECOND, &mut service).await.unwrap_err();
+
+        raise(SIGTERM);
+        service.await.unwrap().unwrap();
+        assert_eq!(queue.acknowledged(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_fails_ends_the_service_with_its_error() {
+    let queue = Queue::with("invalid");
+    let service = spawn_service(&LockManager::in_memory(), &queue).await;
+    let error = timeout(HOUR, service).await.unwrap().unwrap().unwrap_err();
+    assert_eq!(error.to_string(), "the message is invalid");
+    assert_eq!(queue.acknowledged(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_during_or_after_a_slow_startup_cuts_off_no_job() {
+    for (signal_at, has_run) in [(5, false), (19, true)] {
+        let locks = LockManager::in_memory();
+        let mut service = tokio::spawn(start(locks.clone(), listener().await));
+        timeout(signal_at * SECOND, &mut service).await.unwrap_err();
+
+        raise(SIGTERM);
+        timeout(HOUR, service).await.unwrap().unwrap().unwrap();
+        let stats = locks.stats();
+        assert_eq!((stats.acquired > 0, stats.stopped), (has_run, 0));
+    }
+}

@@ -1,0 +1,16 @@
+async fn start(locks: LockManager, listener: TcpListener) -> anyhow::Result<()> {
+    let stop = stop_signal()?;
+    tokio::select! {
+        biased;
+        () = stop => return Ok(()),
+        migrated = run_migrations() => migrated?,
+    }
+
+    tokio::spawn(locks.repeat(send_report));
+
+    let server = axum::serve(listener, routes());
+    locks
+        .serve(|stop| server.with_graceful_shutdown(stop))
+        .await?;
+    Ok(())
+}
