@@ -91,7 +91,7 @@ async fn a_failure_also_stops_a_server_that_has_not_been_polled_yet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_error_after_the_signal_is_not_passed_on() {
+async fn an_error_after_the_signal_is_logged_but_not_passed_on() {
     let locks = manager();
     let consumer = locks.serve(async |stop| {
         signalled(stop).await?;
@@ -100,6 +100,7 @@ async fn an_error_after_the_signal_is_not_passed_on() {
     let (consumer, web) = tokio::join!(consumer, locks.serve(idle));
     assert_eq!(consumer.unwrap_err().to_string(), "late");
     web.unwrap();
+    assert_eq!(lines(r#"server failed error="late""#), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -135,7 +136,7 @@ async fn a_later_serve_starts_afresh_and_warns_that_the_manager_is_closed() {
     let locks = manager();
     let mut first = locks.serve(failing);
     (&mut first).await.unwrap_err();
-    assert_eq!(lines("WARN"), 0);
+    assert_eq!(lines("has already shut down"), 0);
 
     let mut later = locks.serve(idle);
     timeout(HOUR, &mut later).await.unwrap_err();
@@ -170,7 +171,7 @@ async fn after_the_programs_own_shutdown_only_a_signal_stops_the_other_servers()
 
     raise(SIGTERM);
     web.await.unwrap().unwrap();
-    assert_eq!(lines("WARN"), 0);
+    assert_eq!(lines("was still running"), 0);
 }
 
 #[tokio::test(start_paused = true)]

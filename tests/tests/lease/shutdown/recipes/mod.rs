@@ -116,6 +116,17 @@ async fn a_rollout_leaves_an_unfinished_message_to_the_broker() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drained_replica_leaves_its_message_to_the_broker() {
+    lock_tests::require_own_process();
+    let (locks, queue) = (LockManager::in_memory(), Queue::with("7"));
+    locks.shutdown(SECOND).await;
+
+    let consumer = locks.scope(consume(queue.clone(), stop_signal().unwrap()));
+    timeout(10 * SECOND, consumer).await.unwrap().unwrap();
+    assert_eq!(queue.acknowledged(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_consumer_that_fails_ends_the_service_with_its_error() {
     let queue = Queue::with("invalid");
     let service = spawn_service(&LockManager::in_memory(), &queue).await;

@@ -2,8 +2,11 @@ async fn start(locks: LockManager, listener: TcpListener) -> anyhow::Result<()> 
     let stop = stop_signal()?;
     tokio::select! {
         biased;
-        () = stop => return Ok(()),
-        migrated = run_migrations() => migrated?,
+        () = stop => {
+            locks.shutdown(Duration::from_secs(20)).await;
+            return Ok(());
+        }
+        migrated = tokio::spawn(run_migrations()) => migrated??,
     }
 
     tokio::spawn(locks.repeat(send_report));
