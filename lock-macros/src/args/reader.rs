@@ -7,7 +7,7 @@ use syn::parse::ParseStream;
 use syn::{Error, Expr, Ident, Result, Token};
 
 use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, idempotency, synonyms};
-use crate::key::{Keys, without_group};
+use crate::key::{Keys, with_rollout_note, without_group};
 
 #[derive(Default)]
 pub(super) struct Reader {
@@ -47,6 +47,9 @@ impl Reader {
         let Some(argument) = ARGUMENTS.iter().find(|known| name == known.name) else {
             self.unknown.push(name.clone());
             let problem = match synonyms::hint(&name.to_string()) {
+                Some(hint) if hint.contains("`idempotency_key`") => {
+                    with_rollout_note(&format!("unknown argument `{name}`. {hint}"))
+                }
                 Some(hint) => format!("unknown argument `{name}`. {hint}"),
                 None => format!(
                     "unknown argument `{name}`; the arguments are {}",
@@ -83,11 +86,15 @@ impl Reader {
     /// Records an argument's name. Fails for a duplicate, or if both `key` and `keys` are given.
     fn add_name(&mut self, name: &Ident) -> Result<()> {
         let problem = if *name == "key" && self.has("key") {
-            "`key` is given twice: put several lock keys into `keys`, and a key that identifies the request into `idempotency_key`".to_owned()
+            with_rollout_note(
+                "`key` is given twice: put several lock keys into `keys`, and a key that identifies the request into `idempotency_key`",
+            )
         } else if self.has(&name.to_string()) {
             format!("`{name}` is given twice: remove one")
         } else if (*name == "key" && self.has("keys")) || (*name == "keys" && self.has("key")) {
-            "`key` and `keys` cannot be combined: put all lock keys into `keys`, and a key that identifies the request into `idempotency_key`".to_owned()
+            with_rollout_note(
+                "`key` and `keys` cannot be combined: put all lock keys into `keys`, and a key that identifies the request into `idempotency_key`",
+            )
         } else {
             self.seen.push(name.clone());
             return Ok(());
@@ -113,7 +120,9 @@ impl Reader {
         if self.errors.is_none() {
             if !self.has("key") && !self.has("keys") && !self.has("idempotency_key") {
                 let problem = if self.has("remember") {
-                    "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{request_id}\"`"
+                    &with_rollout_note(
+                        "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{request_id}\"`",
+                    )
                 } else {
                     "missing `key`: name what to lock, as in `key = \"order:{id}\"`"
                 };

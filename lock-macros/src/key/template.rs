@@ -9,6 +9,17 @@ pub(super) enum Piece<'a> {
     Placeholder { value: &'a str, spec: &'a str },
 }
 
+impl Piece<'_> {
+    /// Returns the variable that a placeholder starts with, such as `order` for `{order.id}`.
+    pub(super) fn variable(&self) -> Option<String> {
+        let Self::Placeholder { value, .. } = self else {
+            return None;
+        };
+        let name = value.split(['.', '[']).next()?.trim();
+        Some(name.trim_start_matches("r#").to_owned())
+    }
+}
+
 /// Splits a template into literal text and placeholders.
 ///
 /// # Errors

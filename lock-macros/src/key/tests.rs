@@ -12,7 +12,7 @@ macro_rules! same_as_format {
     ($($literal:literal)*) => {
         $(match read($literal) {
             Ok(Key::Text(text)) => assert_eq!(text.value(), format!($literal)),
-            Ok(Key::Format(literal, arguments)) => {
+            Ok(Key::Format(literal, arguments, _)) => {
                 assert_eq!(literal.value(), $literal, "the literal changed");
                 assert!(arguments.is_empty(), "{}", $literal);
                 assert!(!format!($literal).is_empty());
@@ -77,7 +77,7 @@ fn paths_become_positional_arguments() {
     ];
     for (text, format, expected) in table {
         match read(text) {
-            Ok(Key::Format(literal, arguments)) => {
+            Ok(Key::Format(literal, arguments, _)) => {
                 assert_eq!(literal.value(), *format, "{text}");
                 let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
                 assert_eq!(arguments, *expected, "{text}");
@@ -139,7 +139,7 @@ fn an_error_has_a_reason() {
 #[test]
 fn a_wrong_spec_is_passed_to_format() {
     for text in ["{id:5d}", "{id:??}", "{id:.}", "{id:0width$}", "{id:$<5}"] {
-        let Ok(Key::Format(literal, _)) = read(text) else {
+        let Ok(Key::Format(literal, ..)) = read(text) else {
             panic!("{text} was not passed to format!");
         };
         assert_eq!(literal.value(), text);

@@ -68,7 +68,7 @@ pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
         tracing::warn!(
             name,
             other,
-            "two functions with remember share a key, so one may return the result of the other; give each function its own key, or give both the same `name` if they do the same work"
+            "two functions with remember share a key, so one may return the result of the other; give each function its own idempotency key, or give both the same `name` if they do the same work"
         );
     }
 }

@@ -226,6 +226,14 @@ fn a_renamed_crate_causes_no_warning_about_absolute_paths() {
 }
 
 #[test]
+fn the_check_of_the_clients_key_accepts_correct_functions_and_other_types() {
+    let source = format!("{STRICT_LINTS}{}", source("client_keys.rs"));
+    let mut workspace = Workspace::new("client-keys");
+    workspace.member("client-keys", "2024", "lock-runtime", &source);
+    assert_clean(&workspace.cargo(&["clippy", "--features", "lock-runtime/remember"]));
+}
+
+#[test]
 fn a_crate_may_shadow_every_name_that_the_attribute_uses() {
     let mut workspace = Workspace::new("shadowed-names");
     for edition in EDITIONS {

@@ -1,6 +1,7 @@
 //! `database` and `transaction`: the database has the last word, even if the lock excludes nothing.
 
 mod cards;
+mod client_key;
 mod durability;
 mod idempotency_key;
 mod outage;

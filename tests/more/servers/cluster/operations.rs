@@ -335,3 +335,26 @@ async fn a_timeout_on_one_shard_causes_no_probe_on_another() {
     assert!(stats.get("get") <= stats.get("evalsha"), "{stats:?}");
     paused.resume();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_idempotency_key_with_braces_has_its_own_result() {
+    use lock_runtime::{IdempotencyKey, distributed_lock};
+
+    #[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &id, wait = DEADLINE)]
+    async fn pay(id: IdempotencyKey, receipt: usize) -> Result<usize, LockError> {
+        Ok(receipt)
+    }
+
+    let cluster = Cluster::start().await;
+    let (first, second) = (cluster.manager().await, cluster.manager().await);
+    let keys = UNUSUAL_KEYS.iter().filter(|key| key.contains(['{', '}']));
+    for (receipt, key) in keys.chain(&["a", "{a}"]).enumerate() {
+        let paid = first.scope(pay(key.parse().unwrap(), receipt)).await;
+        let retried = second.scope(pay(key.parse().unwrap(), 999)).await;
+        assert_eq!(
+            (paid.unwrap(), retried.unwrap()),
+            (receipt, receipt),
+            "{key}"
+        );
+    }
+}
