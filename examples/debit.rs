@@ -4,7 +4,9 @@
 
 use std::{env, time::Duration};
 
-use lock_runtime::{LockManager, distributed_lock, install, transaction::create_table};
+use lock_runtime::{
+    IdempotencyKey, LockManager, distributed_lock, install, transaction::create_table,
+};
 use sqlx::sqlite::{SqlitePool, SqlitePoolOptions};
 use sqlx::{query, query_scalar};
 use tracing_subscriber::filter::LevelFilter;
@@ -13,7 +15,7 @@ const SCHEMA: &str = "
     CREATE TABLE accounts (id INTEGER PRIMARY KEY, cents INTEGER NOT NULL);
     CREATE TABLE debits (
         customer INTEGER NOT NULL,
-        idempotency_key INTEGER NOT NULL,
+        idempotency_key TEXT NOT NULL,
         paid BOOLEAN NOT NULL,
         PRIMARY KEY (customer, idempotency_key)
     );
@@ -25,15 +27,20 @@ const SCHEMA: &str = "
     key = "account:{customer}",                // one debit per account at a time
     idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
     remember = "365d",
-    request = &(id, cents),                    // a retry with another amount is rejected
+    request = &(&id, cents),                   // a stored result must match both id and amount
     database = db,
     transaction = tx,                          // the result commits with the writes
     redis = optional,                          // row locks take over if Redis is down
     ttl = "8s",
     wait = "5s",
-    max_hold = "30s",                          // frees the lock if the database goes silent
+    max_hold = "30s",                          // frees the lock if the database stops responding
 )]
-async fn debit(db: SqlitePool, customer: i64, id: i64, cents: u32) -> anyhow::Result<bool> {
+async fn debit(
+    db: SqlitePool,
+    customer: i64,
+    id: IdempotencyKey,
+    cents: u32,
+) -> anyhow::Result<bool> {
     let update = query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")
         .bind(customer)
         .bind(i64::from(cents))
@@ -43,7 +50,7 @@ async fn debit(db: SqlitePool, customer: i64, id: i64, cents: u32) -> anyhow::Re
 
     query("INSERT INTO debits (customer, idempotency_key, paid) VALUES ($1, $2, $3)")
         .bind(customer)
-        .bind(id)
+        .bind(id.as_str())
         .bind(paid)
         .execute(&mut *tx)
         .await?;
@@ -66,8 +73,12 @@ async fn main() -> anyhow::Result<()> {
     install(locks.clone())?;
 
     let db = open_database().await?;
-    for (request, id) in [("a purchase", 1), ("its retry", 1), ("another purchase", 2)] {
-        let paid = debit(db.clone(), 7, id, 600).await?;
+    for (request, id) in [
+        ("a purchase", "a"),
+        ("its retry", "a"),
+        ("another purchase", "b"),
+    ] {
+        let paid = debit(db.clone(), 7, id.parse()?, 600).await?;
         let balance: i64 = query_scalar("SELECT cents FROM accounts WHERE id = 7")
             .fetch_one(&db)
             .await?;

@@ -11,7 +11,7 @@ mod wallet;
 use actix_web::http::StatusCode;
 use actix_web::web::{Data, Json, post};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer};
-use lock_runtime::{LockManager, install, stop_signal};
+use lock_runtime::{IdempotencyKey, LockManager, install, stop_signal};
 use payment::{Outcome, Payment, status};
 use serve::{accept, start};
 use shop::{Shop, authenticate, setting};
@@ -35,8 +35,9 @@ async fn handle(
         return HttpResponse::Unauthorized().finish();
     };
     let key = header("idempotency-key").unwrap_or_default();
-    let Some(payment) = Payment::new(customer, key, order.cents) else {
-        return HttpResponse::BadRequest().body("send an Idempotency-Key of 1 to 255 characters");
+    let payment = match key.parse::<IdempotencyKey>() {
+        Ok(key) => Payment::new(customer, &key, order.cents),
+        Err(error) => return HttpResponse::BadRequest().body(error.to_string()),
     };
     // Spawn on the main runtime, because this service stops its workers first. That would cancel a payment whose client
     // has disconnected, and close the database connections that the worker has opened.

@@ -1,6 +1,6 @@
 //! The payment types and the HTTP status for each error, shared by the services in `docs/other-providers.md`.
 
-use lock_runtime::LockError;
+use lock_runtime::{IdempotencyKey, LockError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -14,21 +14,14 @@ pub(crate) struct Payment {
 }
 
 impl Payment {
-    /// Creates a payment. Returns `None` unless the idempotency key has 1 to 255 characters, after removing any
-    /// surrounding quotes.
-    pub(crate) fn new(customer: i64, key: &str, cents: u32) -> Option<Self> {
-        let unquoted = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
-        let key = unquoted.unwrap_or(key);
-        if !(1..=255).contains(&key.chars().count()) {
-            return None;
-        }
+    pub(crate) fn new(customer: i64, key: &IdempotencyKey, cents: u32) -> Self {
         // Include the customer, so that no one can get another customer's result by sending the same key.
         let hash = Sha256::digest(format!("{customer}:{key}"));
-        Some(Self {
-            id: format!("{:032x}", u128::from_be_bytes(*hash.first_chunk()?)),
+        Self {
+            id: format!("{hash:.32x}"),
             customer,
             cents: cents.into(),
-        })
+        }
     }
 }
 

@@ -9,7 +9,7 @@ mod shop;
 mod stop;
 mod wallet;
 
-use lock_runtime::{LockManager, install, stop_signal};
+use lock_runtime::{IdempotencyKey, LockManager, install, stop_signal};
 use payment::{Outcome, Payment, status};
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
@@ -26,10 +26,10 @@ impl Payments for Shop {
         let customer = credentials.and_then(|value| authenticate(value.to_str().ok()?));
         let customer = customer.ok_or_else(|| Status::unauthenticated("unknown customer"))?;
         let order = request.into_inner();
-        let payment = Payment::new(customer, &order.idempotency_key, order.cents);
-        let payment = payment.ok_or_else(|| {
-            Status::invalid_argument("send an idempotency_key of 1 to 255 characters")
-        })?;
+        let payment = match order.idempotency_key.parse::<IdempotencyKey>() {
+            Ok(key) => Payment::new(customer, &key, order.cents),
+            Err(error) => return Err(Status::invalid_argument(error.to_string())),
+        };
         match accept(self.clone(), payment).await {
             Ok(Outcome::Charge(charge)) => Ok(Response::new(PayReply { charge })),
             Ok(Outcome::Declined) => Err(Status::failed_precondition("declined")),

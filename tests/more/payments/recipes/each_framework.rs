@@ -83,7 +83,8 @@ pub(super) async fn keys_and_refusals(framework: &'static str) {
     }
     backend.fleet.servers()[0].kill();
     let too_long = format!("2:{longest}k");
-    let invalid = ["2:", "2:\"\"", &too_long].map(|payment| (payment, 400));
+    let invalid =
+        ["2:", "2:\"\"", "2:undefined", "2:null", &too_long].map(|payment| (payment, 400));
     backend
         .assert_paid_once("1:a", service.pay("1:a", 500).await)
         .await;

@@ -4,7 +4,7 @@ pub(super) mod pay {
     include!("debit.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        assert!(debit(db, 7, Uuid::from_u128(1), 5).await?);
+        assert!(debit(db, 7, "a".parse()?, 5).await?);
         Ok(())
     }
 }
@@ -41,7 +41,7 @@ pub(super) mod transfer {
         to: i64,
         cents: u32,
     ) -> anyhow::Result<bool> {
-        transfer(db, id.to_owned(), from, to, cents).await
+        transfer(db, id.parse()?, from, to, cents).await
     }
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {

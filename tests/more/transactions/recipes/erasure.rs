@@ -9,7 +9,7 @@ async fn only_the_erased_customer_is_booked_again() {
     let (postgres, db) = account_with_100_cents().await;
     postgres.query("INSERT INTO accounts VALUES (70, 100)");
     let locks = with_prefix("shop:");
-    let call = |customer| locks.scope(debit(db.clone(), customer, Uuid::from_u128(1), 5));
+    let call = |customer| locks.scope(debit(db.clone(), customer, super::client_key(1), 5));
     assert!(call(7).await.unwrap() && call(70).await.unwrap());
     assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "4");
     let page = include_str!("../../../../docs/payment-details.md");

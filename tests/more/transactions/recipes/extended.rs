@@ -1,6 +1,6 @@
 #[derive(serde::Serialize)]
 struct Request(
-    uuid::Uuid,
+    IdempotencyKey,
     u32,
     #[serde(skip_serializing_if = "Option::is_none")] Option<i64>,
 );

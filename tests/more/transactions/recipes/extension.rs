@@ -5,10 +5,10 @@ use crate::transactions::*;
 include!("debit.rs");
 include!("extended.rs");
 
-#[distributed_lock(idempotency_key = "debit:7:{key}", remember = "365d", request = &Request(key, 5, coupon), database = db, transaction = tx)]
+#[distributed_lock(idempotency_key = "debit:7:{key}", remember = "365d", request = &Request(key.clone(), 5, coupon), database = db, transaction = tx)]
 async fn extended(
     db: PgPool,
-    key: Uuid,
+    key: IdempotencyKey,
     coupon: Option<i64>,
     result: Debited,
 ) -> anyhow::Result<Debited> {
@@ -19,9 +19,9 @@ async fn extended(
 #[tokio::test]
 async fn retries_cross_the_versions() {
     let (_postgres, db) = super::account_with_100_cents().await;
-    let old = |key| alone().scope(debit(db.clone(), 7, Uuid::from_u128(key), 5));
+    let old = |key| alone().scope(debit(db.clone(), 7, super::client_key(key), 5));
     let new = |key, coupon, result| {
-        alone().scope(extended(db.clone(), Uuid::from_u128(key), coupon, result))
+        alone().scope(extended(db.clone(), super::client_key(key), coupon, result))
     };
 
     assert!(old(1).await.unwrap());

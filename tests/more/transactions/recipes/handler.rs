@@ -70,7 +70,8 @@ async fn each_outcome_has_its_status_even_without_redis() {
         (KEY, 10, 422),
         (OTHER_KEY, 60, 402),
         ("", 10, 400),
-        ("order-1", 10, 400),
+        ("shop-node-retry-1", 60, 402),
+        ("00000000-0000-0000-0000-000000000000", 10, 400),
     ] {
         assert_eq!(service.final_status(key, cents).await, status, "{key}");
     }

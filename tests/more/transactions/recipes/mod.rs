@@ -29,6 +29,10 @@ fn with_prefix(prefix: &str) -> LockManager {
     locks.build().unwrap()
 }
 
+fn client_key(number: u128) -> lock_runtime::IdempotencyKey {
+    number.to_string().parse().unwrap()
+}
+
 const BALANCE: &str = "SELECT cents FROM accounts WHERE id = 7";
 
 /// Creates the tables of `docs/payments.md`, and an account for customer 7.
@@ -120,7 +124,7 @@ mod debits {
     async fn until_decided(locks: LockManager, db: PgPool, key: u128) -> bool {
         let deadline = std::time::Instant::now() + lock_tests::DEADLINE;
         loop {
-            let call = debit(db.clone(), 7, Uuid::from_u128(key), 30);
+            let call = debit(db.clone(), 7, client_key(key), 30);
             match locks.scope(call).await {
                 Ok(paid) => return paid,
                 Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
@@ -144,7 +148,7 @@ mod debits {
     async fn a_retry_never_gets_the_opposite_result() {
         let (postgres, db) = account_with_100_cents().await;
         let call =
-            |prefix, key| with_prefix(prefix).scope(debit(db.clone(), 7, Uuid::from_u128(key), 60));
+            |prefix, key| with_prefix(prefix).scope(debit(db.clone(), 7, client_key(key), 60));
         assert!(call("", 1).await.unwrap());
         assert!(!call("", 2).await.unwrap());
         let is_duplicate = |error: anyhow::Error| error.to_string().contains("unique constraint");

@@ -20,7 +20,7 @@ async fn shop() -> (Postgres, PgPool) {
         // The printed unique constraints would hide a second commit.
         "invoice_payments (payment text, invoice bigint)",
         "transfer_requests (sender bigint, id text)",
-        "debits (customer bigint, idempotency_key uuid, paid boolean)",
+        "debits (customer bigint, idempotency_key text, paid boolean)",
         "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",
         "accounts AS SELECT unnest(ARRAY[1, 2, 7])::bigint AS id, 100::bigint AS cents",
     ] {

@@ -13,7 +13,7 @@ async fn open_database(url: &str) -> anyhow::Result<PgPool> {
 }
 
 use axum::extract::{Extension, Json, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use lock_runtime::LockError;
 
@@ -29,14 +29,9 @@ struct Order {
 async fn purchase(
     State(db): State<PgPool>,
     Extension(Customer(customer)): Extension<Customer>,
-    headers: HeaderMap,
+    id: IdempotencyKey,
     Json(order): Json<Order>,
 ) -> Result<StatusCode, AppError> {
-    let id = headers
-        .get("Idempotency-Key")
-        .and_then(|key| key.to_str().ok()?.trim_matches('"').parse().ok())
-        .ok_or(AppError::InvalidKey)?;
-
     if debit(db, customer, id, order.cents).await? {
         Ok(StatusCode::OK)
     } else {
@@ -45,7 +40,6 @@ async fn purchase(
 }
 
 enum AppError {
-    InvalidKey,
     Lock(LockError),
     Other(anyhow::Error),
 }
@@ -62,9 +56,6 @@ impl From<anyhow::Error> for AppError {
 impl IntoResponse for AppError {
     fn into_response(self) -> Response {
         match self {
-            Self::InvalidKey => {
-                (StatusCode::BAD_REQUEST, "Idempotency-Key must be a UUID").into_response()
-            }
             Self::Lock(error) => error.into_response(),
             Self::Other(error) => {
                 tracing::error!("request failed: {error:#}");

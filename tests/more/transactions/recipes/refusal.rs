@@ -1,7 +1,7 @@
 //! The printed savepoint undoes the writes of a payment that is refused.
 
 use crate::transactions::*;
-use lock_runtime::distributed_lock;
+use lock_runtime::{IdempotencyKey, distributed_lock};
 
 include!("rent.rs");
 
@@ -11,9 +11,9 @@ async fn a_refusal_is_stored_without_its_debit() {
     postgres.query(
         "CREATE TABLE cards AS SELECT 7 AS id, 1000 AS cents;
          CREATE TABLE machines AS SELECT 1 AS id, 8 AS card;
-         CREATE TABLE rental_requests (card bigint, id uuid, PRIMARY KEY (card, id))",
+         CREATE TABLE rental_requests (card bigint, id text, PRIMARY KEY (card, id))",
     );
-    let call = |id| alone().scope(rent(db.clone(), uuid::Uuid::from_u128(id), 7, 1));
+    let call = |id| alone().scope(rent(db.clone(), super::client_key(id), 7, 1));
     let books = || postgres.query("SELECT cents, card FROM cards, machines");
     assert!(!call(1).await.unwrap());
     assert_eq!(books(), "1000|8");

@@ -4,15 +4,15 @@
     wait = "5s",
     max_hold = "30s",
     remember = "365d",
-    request = &(id, machine),
+    request = &(&id, machine),
     database = db,
     transaction = tx,
     redis = optional,
 )]
-async fn rent(db: sqlx::PgPool, id: uuid::Uuid, card: i64, machine: i64) -> anyhow::Result<bool> {
+async fn rent(db: PgPool, id: IdempotencyKey, card: i64, machine: i64) -> anyhow::Result<bool> {
     sqlx::query("INSERT INTO rental_requests (card, id) VALUES ($1, $2)")
         .bind(card)
-        .bind(id)
+        .bind(id.as_str())
         .execute(&mut *tx)
         .await?;
 

@@ -1,4 +1,4 @@
-use lock_runtime::distributed_lock;
+use lock_runtime::{IdempotencyKey, distributed_lock};
 
 /// Returns `false` if the balance is too low. That is stored too, so a retry gets the same answer.
 #[distributed_lock(
@@ -15,14 +15,14 @@ use lock_runtime::distributed_lock;
 )]
 async fn transfer(
     db: sqlx::PgPool,
-    id: String,
+    id: IdempotencyKey,
     from: i64,
     to: i64,
     cents: u32,
 ) -> anyhow::Result<bool> {
     sqlx::query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)")
         .bind(from)
-        .bind(&id)
+        .bind(id.as_str())
         .execute(&mut *tx)
         .await?;
 

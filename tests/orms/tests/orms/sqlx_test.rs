@@ -11,11 +11,14 @@ async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
         .await?;
 
     // Each call has its own manager, which simulates another replica.
-    let pay = |id| LockManager::in_memory().scope(debit(db.clone(), 7, Uuid::from_u128(id), 50));
+    let pay = async |id: &str| {
+        let locks = LockManager::in_memory();
+        locks.scope(debit(db.clone(), 7, id.parse()?, 50)).await
+    };
 
-    assert!(pay(1).await?);
-    assert!(pay(1).await?, "a retry gets the first result");
-    assert!(pay(2).await?, "the retry has cost nothing");
-    assert!(!pay(3).await?, "the account is empty");
+    assert!(pay("a").await?);
+    assert!(pay("a").await?, "a retry gets the first result");
+    assert!(pay("b").await?, "the retry has cost nothing");
+    assert!(!pay("c").await?, "the account is empty");
     Ok(())
 }

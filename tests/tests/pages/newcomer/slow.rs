@@ -286,7 +286,7 @@ async fn assert_log_crate_gets_errors(project: &Project) {
 const TWO_PURCHASES: &str = r#"
     async fn buy(key: u128) -> anyhow::Result<bool> {
         let db = open_database(&std::env::var("DATABASE_URL")?).await?;
-        debit(db, 7, Uuid::from_u128(key), 500).await
+        debit(db, 7, key.to_string().parse()?, 500).await
     }
 
     #[tokio::main]
@@ -306,23 +306,21 @@ const TWO_PURCHASES: &str = r#"
 async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
     let setup = |language| block("docs/payments.md", "Set up the database", language);
-    let printed = "debit:{customer}:{id}";
-    let without_braces = "debit:{customer}:id";
-    for (key, second, cents) in [
-        (printed, "Ok(true)", "0"),
+    // The compiler rejects this mistake for an `IdempotencyKey`, so only `request` protects other types.
+    let without_braces = replaced(&source, "debit:{customer}:{id}", "debit:{customer}:id");
+    let without_braces = replaced(&without_braces, "id: IdempotencyKey", "id: String");
+    let without_braces = replaced(&without_braces, "IdempotencyKey, ", "");
+    for (source, second, cents) in [
+        (source, "Ok(true)", "0"),
         (without_braces, "Err(422)", "500"),
     ] {
-        project.build(&(replaced(&source, printed, key) + &setup("rust") + TWO_PURCHASES));
+        project.build(&(source + &setup("rust") + TWO_PURCHASES));
         let postgres = Postgres::start();
         postgres.query(&(setup("sql") + "INSERT INTO accounts VALUES (7, 1000)"));
         for _try in 0..2 {
             let mut command = project.command(Some("memory()"));
             command.env("DATABASE_URL", postgres.url());
-            assert_eq!(
-                Peer::start(command).finish().await.1,
-                ["Ok(true)", second],
-                "{key}"
-            );
+            assert_eq!(Peer::start(command).finish().await.1, ["Ok(true)", second]);
         }
         assert_eq!(postgres.query("SELECT cents FROM accounts"), cents);
     }
