@@ -26,13 +26,16 @@ const PLACEHOLDERS: [&str; 5] = [
 ///
 /// It holds 1 to 255 bytes of opaque, case-sensitive text. Parsing removes one pair of surrounding double quotes. It
 /// rejects a blank key, control characters, a second pair of quotes, and these placeholders in any letter case: `null`,
-/// `undefined`, `none`, `[object Object]` and the nil UUID.
+/// `undefined`, `none`, `[object Object]` and the hyphenated nil UUID.
 ///
 /// With the `axum` feature, it is an extractor for the `Idempotency-Key` header, which responds with 400 if the header
 /// is missing or invalid, or if there are two different ones. `Option<IdempotencyKey>` is `None` only if the header is
-/// missing. Elsewhere, parse it from a string or deserialize it.
+/// missing. Never put that `Option` into a template, because all requests without the header would share one result.
+/// Two headers that a client or proxy has merged into `a, a` count as one key, which differs from `a`.
+/// Without axum, parse the key from a string or deserialize it.
 ///
-/// A function with `remember` that takes this type does not compile unless it stores its result under that parameter.
+/// If a function with `remember` has a parameter of this type, the compiler checks that the result's key template names
+/// it. The `attribute` module lists the cases that it cannot check, under `idempotency_key`.
 /// The lock key and the `request` hash are the same as for a `String` with the same text.
 ///
 /// **Use it only in new functions.** A deployed function must keep its id's type and parser, even for a `String`,

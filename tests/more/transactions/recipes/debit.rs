@@ -6,7 +6,7 @@ use sqlx::{PgPool, query};
     key = "account:{customer}",                // one debit per account at a time
     idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
     remember = "365d",
-    request = &(&id, cents),                   // a stored result must match both id and amount
+    request = &(&id, cents),                   // rejects the result of another id or amount
     database = db,
     transaction = tx,                          // the result commits with the writes
     redis = optional,                          // row locks take over if Redis is down
