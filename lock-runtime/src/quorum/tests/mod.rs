@@ -17,16 +17,19 @@ use crate::runtime::Runtime;
 /// Stubs the `Node` methods that these tests do not exercise.
 macro_rules! not_used {
     () => {
+        fn voting_state(self: Arc<Self>, _: Deadline) -> Pending<VotingState> {
+            Box::pin(async { Ok(VotingState::Votes) })
+        }
+
+        not_used!(except voting_state);
+    };
+    (except voting_state) => {
         fn watch(self: Arc<Self>, _: Arc<str>, _: WaiterId, _: Deadline) -> Pending<Watched> {
             Box::pin(async { Err(crate::node::NodeError::unusable("not used")) })
         }
 
         fn ping(self: Arc<Self>, _: Deadline) -> Pending<()> {
             Box::pin(async { Ok(()) })
-        }
-
-        fn voting_state(self: Arc<Self>, _: Deadline) -> Pending<VotingState> {
-            Box::pin(async { Ok(VotingState::Votes) })
         }
 
         fn inspect(self: Arc<Self>, _: Arc<str>, _: Deadline) -> Pending<KeyState> {
@@ -45,6 +48,7 @@ macro_rules! not_used {
 
 mod admission;
 mod bursts;
+mod majority;
 mod storm;
 mod vanished;
 mod yielding;

@@ -12,7 +12,7 @@ use redis::RedisConnectionInfo;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use super::commands::{NOTHING, REGISTER_WAITER, RELEASE};
+use super::commands::{MARK, NOTHING, REGISTER_WAITER, RELEASE, RELEASE_JOB, UNMARK};
 use super::*;
 use crate::node::Watch;
 use crate::node::testing::{self, ask};
@@ -20,6 +20,7 @@ use crate::telemetry::NodeMeter;
 
 mod replicas;
 mod responses;
+mod votes;
 
 const KEY: &str = "shop:order:1";
 
@@ -118,6 +119,11 @@ impl FakeServer {
                 "GET" | "SET" => "_\r\n".to_owned(),
                 "WAIT" => format!(":{}\r\n", state.replicas),
                 "EVALSHA" if command[1] != NOTHING.hash() => {
+                    format!(":{}\r\n", state.released.pop_front().unwrap_or(0))
+                }
+                "EVAL"
+                    if [MARK.source, RELEASE_JOB.source, UNMARK.source].contains(&&*command[1]) =>
+                {
                     format!(":{}\r\n", state.released.pop_front().unwrap_or(0))
                 }
                 "PTTL" => ":-2\r\n".to_owned(),

@@ -20,7 +20,7 @@ fn node_with_native_release(server: &FakeServer, pair: [&'static str; 2]) -> Arc
     server.node(RedisConnectionInfo::default())
 }
 
-fn release_with_result(owner: &Arc<Ownership>) -> Arc<NodeCommand> {
+pub(super) fn release_with_result(owner: &Arc<Ownership>) -> Arc<NodeCommand> {
     let content = Content {
         kind: Kind::Value,
         request_hash: None,
@@ -115,5 +115,24 @@ async fn each_response_of_a_native_release() {
         let request = testing::release(&testing::owner(KEY), None);
         assert_eq!(read(&node, &request).await, expected, "{pair:?}");
         assert!(server.has_received("DELEX"));
+    }
+}
+
+#[tokio::test]
+async fn the_error_of_a_command_does_not_show_the_password() {
+    let server = FakeServer::default();
+    let node = server.node(RedisConnectionInfo::default().set_password("hunter2"));
+    take(&node).await.expect("the node is connected");
+    let echo = |_: &[String]| Some("-ERR rejected for hunter2\r\n".to_owned());
+    server.with_state(|state| state.script = Some(Box::new(echo)));
+
+    for reason in [
+        reason(take(&node).await),
+        reason(release(&node, None).await),
+    ] {
+        assert!(
+            reason.starts_with("ERR") && !reason.contains("hunter2"),
+            "{reason}"
+        );
     }
 }
