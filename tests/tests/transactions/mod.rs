@@ -3,11 +3,13 @@
 mod cards;
 mod client_key;
 mod durability;
+mod failed_commit;
 mod idempotency_key;
 mod outage;
 mod rule;
 mod runtime_end;
 mod support;
+mod sweep;
 mod table;
 mod ticks;
 

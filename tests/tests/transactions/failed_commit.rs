@@ -1,0 +1,79 @@
+//! A body has returned `Ok`, but its work must not or cannot be committed.
+
+use super::*;
+use lock_runtime::distributed_lock;
+use lock_tests::DEADLINE;
+
+#[tokio::test]
+async fn a_retry_after_a_failed_commit_does_not_pass_the_point_of_no_return() {
+    #[distributed_lock(key = "pay", remember = "1h", lease = lease, database = db, transaction = tx)]
+    async fn charge(db: PgPool) -> Result<i64, Error> {
+        lease.point_of_no_return().await?;
+        book(tx, "account", "").await
+    }
+
+    let ((postgres, db), locks) = (start().await, alone());
+    postgres.query("ALTER TABLE ledger ADD UNIQUE (account) INITIALLY DEFERRED");
+    postgres.query("INSERT INTO ledger VALUES ('account')");
+    let first = lock_error(locks.scope(charge(db.clone())).await);
+    assert!(
+        matches!(first, LockError::TransactionRefused { .. }),
+        "{first}"
+    );
+
+    postgres.query("DELETE FROM ledger");
+    let retry = lock_error(locks.scope(charge(db)).await);
+    assert!(matches!(retry, LockError::InDoubt { .. }), "{retry}");
+}
+
+#[tokio::test]
+async fn a_body_that_leaves_a_savepoint_open_is_no_success() {
+    #[distributed_lock(key = "pay", database = db, transaction = tx)]
+    async fn pay(db: &PgPool) -> Result<i64, Error> {
+        std::mem::forget(sqlx::Connection::begin(&mut *tx).await?);
+        book(tx, "account", "").await
+    }
+
+    let (postgres, db) = start().await;
+    let error = lock_error(alone().scope(pay(&db)).await);
+    assert!(
+        error.to_string().contains("left a savepoint open"),
+        "{error}"
+    );
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn an_enclosing_lock_that_ends_in_the_bodys_last_poll_prevents_the_commit() {
+    #[distributed_lock(key = "pay", database = db, transaction = tx)]
+    async fn pay(
+        db: &PgPool,
+        outer: &lock_runtime::Lease,
+        lose: impl FnOnce(),
+    ) -> Result<(), Error> {
+        book(tx, "account", "").await?;
+        lose();
+        assert!(outer.is_lost());
+        Ok(())
+    }
+
+    let ((postgres, db), fleet) = (start().await, lock_tests::Fleet::start(1));
+    let locks = fleet.patient_manager().await;
+    let call = locks.lock("outer").run(async |outer| {
+        // This blocks, because an `.await` would already cancel the body.
+        let lose = || {
+            fleet.servers()[0].command::<()>(&["SET", "outer", "a rival"]);
+            let extend = tokio::task::coop::unconstrained(outer.extend());
+            futures_executor::block_on(extend).unwrap_err();
+        };
+        pay(&db, &outer, lose).await
+    });
+    let error = locks
+        .scope(call)
+        .await
+        .map_or_else(|error| error, lock_error);
+
+    locks.shutdown(DEADLINE).await;
+    assert_eq!(rows(&postgres), "0");
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+}
