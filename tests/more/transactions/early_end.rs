@@ -73,7 +73,9 @@ async fn the_mark_replaces_no_result() {
     let (postgres, _) = start().await;
     let db = any(&postgres.url()).await;
     let other_call = "ROLLBACK; UPDATE lock_claims_v1 SET receipt = '1 result - null', receipt_ends_ms = expires_ms";
-    call(&db, "pay", other_call, true).await.unwrap_err();
+    let error = call(&db, "pay", other_call, true).await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert!(error.to_string().contains("ended early"), "{error}");
     assert!(!call(&db, "pay", "SELECT 1", true).await.unwrap());
 }
 

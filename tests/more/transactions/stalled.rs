@@ -83,6 +83,12 @@ async fn call(lock: LockRequest, db: impl Database) -> Result<(), LockError> {
         .await?
 }
 
+#[track_caller]
+fn assert_down(result: Result<(), LockError>) {
+    let error = result.unwrap_err();
+    assert!(matches!(error, LockError::DatabaseDown { .. }), "{error}");
+}
+
 #[tokio::test]
 async fn a_call_that_has_waited_for_a_busy_pool_twice_does_not_mark_it() {
     let ((_postgres, pool), locks) = (start().await, alone());
@@ -118,7 +124,7 @@ async fn a_second_outage_marks_the_pool_again() {
     let account = || locks.lock("account").ttl(TTL);
     // The first call finds the outage. The second one's probe succeeds, but its own checkout does not.
     for _ in 0..2 {
-        call(account(), &db).await.unwrap_err();
+        assert_down(call(account(), &db).await);
     }
     call(account(), &db).await.unwrap();
     assert_eq!(db.checkouts.load(SeqCst), 5, "it did not probe the pool");
@@ -140,14 +146,14 @@ async fn the_wait_for_a_marked_pool_has_the_documented_bound() {
 
     let (locks, db) = (alone(), Arc::new(Exhausted));
     let account = || locks.lock("account").ttl(8 * SECOND);
-    call(account(), &db).await.unwrap_err();
+    assert_down(call(account(), &db).await);
     let ended = timeout(46 * SECOND, call(account().wait(35 * SECOND), &db)).await;
-    ended.expect("wait, ttl and 2 s").unwrap_err();
+    assert_down(ended.expect("wait, ttl and 2 s"));
 
     let outer = locks.lock("outer").ttl(TTL);
     let nested = outer.run(|_| timeout(19 * SECOND, call(account().wait_forever(), &db)));
     let ended = nested.await.unwrap();
-    ended.expect("twice the ttl, and 2 s").unwrap_err();
+    assert_down(ended.expect("twice the ttl, and 2 s"));
 }
 
 #[tokio::test]

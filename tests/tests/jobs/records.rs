@@ -85,7 +85,12 @@ async fn the_last_run_survives_a_failover_of_a_sentinel_group() {
     };
     let (one, other) = (manager().await, manager().await);
     assert_runs_once(&one, &other).await;
-    run(&one, 3).await.expect("a new tick");
+    // Replication is fast enough for the record to survive by luck, so also check that the release waits for it.
+    let primary = group.servers().iter().find(|it| it.is_primary()).unwrap();
+    let job = one.lock("job").ttl(TTL).tick(3);
+    let waits = job.run(|_| async { Ok::<_, ()>(primary.command_stats()["wait"]) });
+    let waits_before_release = waits.await.expect("a new tick").unwrap();
+    assert!(primary.command_stats()["wait"] > waits_before_release);
     deployment.fail_over(group).await;
     ready(&other).await;
     eventually_async(DEADLINE, "the new primary has the record", || async {
