@@ -223,29 +223,31 @@ impl Scenario {
         }
     }
 
-    /// Keeps more calls going than the connections can carry, until one is rejected.
+    /// Makes the nodes time out whenever they have recovered, as in an overload, until a call is rejected. The calls
+    /// themselves switch the proxies, because a busy machine could not send enough requests to saturate them.
     async fn overload(&self) {
-        let locks = manager(&self.fleet, SHORT_NODE_TIMEOUT * 3).await;
-        for proxy in self.fleet.proxies() {
-            proxy.set(Mode::Bandwidth(20_000));
-        }
-        let callers = (0..64).map(|caller| {
+        let locks = manager(&self.fleet, NODE_TIMEOUT).await;
+        let too_slow = &Mode::Delay {
+            requests: Duration::ZERO,
+            answers: NODE_TIMEOUT * 3 / 2,
+        };
+        let callers = (0..32).map(|caller| {
             let request = locks.lock(key(&format!("surge:{caller}"))).name("surge");
             Box::pin(async move {
                 loop {
-                    let error = request.clone().ttl(LONG).run(async |_| ()).await.err();
-                    if error.is_some_and(|it| it.to_string().contains("nodes are overloaded")) {
-                        return;
+                    match request.clone().ttl(LONG).acquire().await {
+                        Ok(_lease) => self.set_all_proxies(too_slow),
+                        Err(error) if error.to_string().contains("nodes are overloaded") => return,
+                        Err(_) => self.set_all_proxies(&Mode::Pass),
                     }
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             })
         });
-        let rejection = tokio::time::timeout(DEADLINE * 2, select_all(callers)).await;
+        let rejection = tokio::time::timeout(DEADLINE * 4, select_all(callers)).await;
         drop(rejection.expect("a call is rejected"));
-        for proxy in self.fleet.proxies() {
-            proxy.set(Mode::Pass);
-        }
+
+        self.set_all_proxies(&Mode::Pass);
         locks.shutdown(Duration::ZERO).await;
         ready(&self.locks).await;
     }
