@@ -118,6 +118,17 @@ mod tests {
     }
 
     #[test]
+    fn a_steady_stream_of_calls_does_not_hide_an_outage() {
+        let health = PoolHealth::default();
+        let pool = PoolId::Address(1);
+        let began = Instant::now();
+        health.record_request(pool, began);
+        health.record_request(pool, began + SLOW_FAILURE / 2);
+        health.record_failure(pool, began, SLOW_FAILURE);
+        assert!(health.is_unreachable(pool));
+    }
+
+    #[test]
     fn dropped_pools_do_not_accumulate() {
         let health = PoolHealth::default();
         for address in 0..=MAX_POOLS {

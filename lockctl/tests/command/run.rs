@@ -84,9 +84,11 @@ async fn a_busy_lock_is_reported_or_awaited() {
         .await;
         waiter
     };
-    let mut waiter = wait().await;
-    waiter.terminate();
-    assert_eq!(assert_end(&mut waiter, 143).await, "");
+    for sent in [Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGTERM] {
+        let mut waiter = wait().await;
+        signal(waiter.pid(), sent);
+        assert_eq!(assert_end(&mut waiter, 128 + sent as i32).await, "");
+    }
     let mut waiter = wait().await;
     holder.write_line("");
     assert_eq!(assert_end(&mut waiter, 0).await, "ran");
@@ -111,6 +113,15 @@ fn a_job_runs_until_it_has_succeeded() {
     }
 }
 
+#[test]
+fn a_job_that_is_done_or_not_due_is_not_busy() {
+    let site = Site::start(1);
+    site.assert("$RUN --tick 1 -- true", 0);
+    for schedule in ["--tick 1", "--cron '0 0 29 2 *' --catch-up 1s"] {
+        site.assert(&format!("$RUN {schedule} --busy-status 3 -- false"), 0);
+    }
+}
+
 #[tokio::test]
 async fn repeat_runs_each_due_time_once_until_a_signal() {
     let site = Site::start(1);
@@ -126,13 +137,15 @@ async fn repeat_runs_each_due_time_once_until_a_signal() {
 #[tokio::test]
 async fn signals_are_passed_on_and_the_lock_stays_until_the_command_ends() {
     let site = Site::start(1);
-    let script = r#"for s in USR1 HUP INT TERM; do trap "echo SIG$s" $s; done; trap "exit 5" USR2
+    let script = r#"for s in USR1 ALRM WINCH HUP INT TERM; do trap "echo SIG$s" $s; done; trap "exit 5" USR2
 
         echo held; while :; do sleep 0.05; done 2>&-"#;
     let mut holder = site.spawn("--ttl 60s", script);
     holder.expect("held").await;
     for sent in [
         Signal::SIGUSR1,
+        Signal::SIGALRM,
+        Signal::SIGWINCH,
         Signal::SIGHUP,
         Signal::SIGINT,
         Signal::SIGTERM,
@@ -150,6 +163,13 @@ fn a_background_process_does_not_outlive_the_lock() {
     let (pid, error) = Site::start(1).assert("$RUN -- sh -c 'sleep 100 >&- 2>&- & echo $!'", 0);
     assert!(error.contains("were killed"), "{error}");
     assert!(!is_alive(pid.trim().parse().unwrap()));
+}
+
+#[tokio::test]
+async fn a_background_process_may_clean_up_after_a_signal() {
+    let site = Site::start(1);
+    let mut holder = site.spawn("--ttl 60s", "(sleep 2; echo cleaned up) & kill $$");
+    assert_eq!(assert_end(&mut holder, 143).await, "cleaned up");
 }
 
 #[test]

@@ -66,6 +66,9 @@ async fn only_a_proven_end_leaves_a_doubt() {
             retry => panic!("{key}: {retry:?}"),
         }
     }
+
+    let hours = "SELECT DISTINCT round((receipt_ends_ms / 1000 - extract(epoch FROM now())) / 3600) FROM lock_claims_v1";
+    assert_eq!(postgres.query(hours), "1", "a marker lasts for `remember`");
 }
 
 #[tokio::test]
@@ -89,5 +92,12 @@ async fn a_rollback_by_sqlite_leaves_no_doubt() {
     .await;
     let refused = "INSERT OR ROLLBACK INTO lock_claims_v1 SELECT * FROM lock_claims_v1";
     assert!(!call(&db, "pay", refused, false).await.unwrap());
+    assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
+
+    // A body that ignores the error must store no result, even if the rollback has restored an earlier row.
+    let expire = sqlx::query("UPDATE lock_claims_v1 SET receipt_ends_ms = 0");
+    expire.execute(&db).await.unwrap();
+    let error = call(&db, "pay", refused, true).await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
     assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
 }

@@ -3,7 +3,7 @@
 use super::*;
 use futures_util::future::join_all;
 use lock_runtime::LockRequest;
-use lock_runtime::transaction::{Database, DatabaseError};
+use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session};
 use lock_tests::{DEADLINE, logs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
@@ -122,6 +122,69 @@ async fn queued_calls_outlast_a_short_outage() {
         db.is_up.store(true, SeqCst);
     });
     assert_eq!(results.iter().flatten().count(), 9);
+}
+
+/// A database that is unreachable until the given time, and then responds to every statement without a row. It does no
+/// I/O, so a test can pause the clock.
+#[derive(Clone, Copy)]
+struct BackAt(Instant);
+
+impl Database for BackAt {
+    type Session = Self;
+
+    async fn connect(&self) -> Result<Self, DatabaseError> {
+        sleep(POOL_TIMEOUT).await;
+        if Instant::now() < self.0 {
+            return Err(DatabaseError::new(None, "pool timed out"));
+        }
+        Ok(*self)
+    }
+}
+
+impl Session for BackAt {
+    type Connection = Self;
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn connection(&mut self) -> &mut Self {
+        self
+    }
+
+    async fn query(
+        &mut self,
+        _: &'static str,
+        _: &[&[u8]],
+    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        Ok(None)
+    }
+
+    async fn begin(&mut self, _: &'static str) -> Result<(), DatabaseError> {
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<(), DatabaseError> {
+        Ok(())
+    }
+
+    async fn rollback(&mut self) -> Result<(), DatabaseError> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_the_database_counts_towards_the_wait_for_the_lock() {
+    let (locks, began) = (alone(), Instant::now());
+    let db = BackAt(began + 30 * SECOND);
+    assert_down(call(account(&locks), db).await);
+
+    let (waited, _other) = tokio::join!(call(account(&locks).wait(60 * SECOND), db), async {
+        sleep(SECOND).await;
+        account(&locks).acquire().await.unwrap()
+    });
+    assert!(waited.unwrap_err().is_busy());
+    assert_eq!(began.elapsed().as_secs(), 60);
 }
 
 #[tokio::test]

@@ -228,4 +228,13 @@ async fn a_job_is_overdue_after_one_missed_run_even_for_a_new_pod() {
     start(main);
     sleep(MINUTE).await;
     assert_overdue("nightly", "02 04:00");
+
+    let short = locks.lock("short").name("short").every(MINUTE * 5);
+    short.run(|_| async {}).await.expect("due");
+    assert_overdue("short", "02 12:11");
+
+    // A run that ends after the next due time does not count for that one.
+    let slow = locks.lock("slow").name("slow").cron("0 * * * *");
+    slow.run(|_| sleep(HOUR)).await.expect("due");
+    assert_overdue("slow", "02 14:00");
 }

@@ -89,6 +89,27 @@ async fn a_request_gives_new_attempts_within_catch_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_due_time_and_each_request_gets_all_attempts_and_the_whole_window() {
+    PANICS.set(100);
+    let locks = pod();
+    let job = locks
+        .lock("job")
+        .ttl(TTL)
+        .cron("0 3 * * *")
+        .catch_up(HOUR * 9);
+    spawn(locks.repeat(move || job.clone().run(|_| work())));
+    until("01 10:00").await;
+    assert_eq!(begun(), ["01 03:00", "01 06:00", "01 09:00"]);
+
+    locks.request_run("job").await.unwrap();
+    until("01 13:00").await;
+    assert_eq!(begun(), ["01 10:00", "01 10:40", "01 11:20"]);
+
+    until("02 13:00").await;
+    assert_eq!(begun(), ["02 03:00", "02 06:00", "02 09:00"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_ends_at_the_next_due_time() {
     let operator = pod();
     until("01 02:50").await;

@@ -83,6 +83,21 @@ async fn a_mark_that_is_not_confirmed_is_taken_back() {
 }
 
 #[tokio::test]
+async fn nothing_happened_fails_without_a_majority() {
+    let fleet = Fleet::start(3);
+    let locks = fleet.patient_manager().await;
+    let lock = locks.lock("k").ttl(TTL).remember(HOUR);
+    let withdrawn = lock.run(|lease| async move {
+        lease.point_of_no_return().await.unwrap();
+        for server in &fleet.servers()[1..] {
+            server.kill();
+        }
+        lease.nothing_happened().await
+    });
+    assert!(withdrawn.await.unwrap().unwrap_err().is_outage());
+}
+
+#[tokio::test]
 async fn a_mark_is_taken_back_after_an_outage_that_is_longer_than_the_ttl() {
     const SHORT: std::time::Duration = std::time::Duration::from_secs(3);
     let fleet = Arc::new(Fleet::start(3).behind_proxies());

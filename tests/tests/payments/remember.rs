@@ -144,6 +144,14 @@ async fn a_result_that_cannot_be_read_is_an_error_and_no_second_run() {
 }
 
 #[tokio::test]
+async fn a_result_without_a_value_still_rejects_another_request() {
+    let shop = Shop::new();
+    run!(shop.lock("k").request(&1), f64::NAN).unwrap();
+    let error = run!(shop.lock("k").request(&2), 0.0).unwrap_err();
+    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn the_advice_for_a_renamed_field_replays_the_results_of_both_versions() {
     #[derive(Serialize, Deserialize)]
     struct Original {

@@ -33,6 +33,15 @@ async fn a_time_lasts_for_400_days_and_a_number_for_eight_even_inside_a_job() {
         ["{month}:lock-record", "{time}:lock-record"].map(days),
         [8, 200]
     );
+
+    let hourly = locks.lock("hourly").every(HOUR);
+    let hourly = hourly.run(|_| run(locks.lock("inner").tick(in_days(0)), &db));
+    hourly.await.unwrap().unwrap();
+    assert_eq!(
+        days("{inner}:lock-record"),
+        8,
+        "a frequent job must not shorten it"
+    );
 }
 
 #[tokio::test]
@@ -40,7 +49,7 @@ async fn a_tick_or_a_receipt_that_is_ahead_of_the_database_is_an_error() {
     logs::capture();
     let ((postgres, db), without_redis) = (start().await, LockManager::unavailable());
     let call = async |locks: &LockManager, tick: Tick| run(locks.lock("job").tick(tick), &db).await;
-    let error = lock_error(call(&without_redis, in_days(3).into()).await);
+    let error = lock_error(call(&without_redis, (in_days(0) + HOUR * 5 / 4).into()).await);
     assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
     assert!(logs::captured().contains("correct the clock"));
     assert_eq!(rows(&postgres), "0");

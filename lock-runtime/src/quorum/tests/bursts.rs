@@ -186,6 +186,24 @@ async fn no_new_lock_is_taken_while_renewals_are_late() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_standby_stays_in_the_election_while_its_manager_is_overloaded() {
+    let ([_], locks) = manager();
+    let keys = vec![LockKey::from("waiting"); MAX_LOCKS];
+    let waiting = locks
+        .inner
+        .quorum
+        .reserve_capacity(&keys)
+        .expect("there is room");
+
+    let leader = tokio::spawn(locks.lead("leader").ttl(TTL).run(|_| async { 7 }));
+    sleep(SECOND).await;
+    assert!(!leader.is_finished());
+
+    drop(waiting);
+    assert_eq!(leader.await.expect("no panic").expect("it leads"), 7);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_beyond_the_limit_is_refused_at_once() {
     let ([_], locks) = manager();
     let keys = vec![LockKey::from("waiting"); MAX_LOCKS - 2];

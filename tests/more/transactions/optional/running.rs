@@ -80,6 +80,23 @@ async fn a_caller_that_waits_for_redis_lets_it_pass() {
 }
 
 #[tokio::test]
+async fn the_body_has_its_isolation_level() {
+    use lock_runtime::transaction::Isolation;
+
+    let (_postgres, db) = start().await;
+    for (level, expected) in [
+        (Isolation::RepeatableRead, "repeatable read"),
+        (Isolation::Serializable, "serializable"),
+    ] {
+        let lock = account(&alone(), TTL).transaction(&db).isolation(level);
+        let seen = lock.run(|tx, _| {
+            Box::pin(sqlx::query_scalar::<_, String>("SHOW transaction_isolation").fetch_one(tx))
+        });
+        assert_eq!(seen.await.unwrap().unwrap(), expected);
+    }
+}
+
+#[tokio::test]
 async fn max_hold_begins_after_the_wait_for_the_rows() {
     let ((_postgres, db), ttl) = (start().await, 4 * SECOND);
     let open = Open::begin(account(&alone(), TTL), &db).await;

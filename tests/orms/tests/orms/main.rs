@@ -117,3 +117,19 @@ fn the_recipe_for_a_test_passes_without_redis() {
         "{output:?}"
     );
 }
+
+/// Otherwise, a healthy pool would hide the outage of another one that the same function uses.
+#[tokio::test]
+async fn pools_are_tracked_separately() {
+    async fn check<D: Driver<Pool: Clone>>() {
+        use lock_runtime::transaction::Database;
+
+        let url = "postgres://tests@localhost:5432/postgres?host=/nonexistent";
+        let (first, second) = (D::pool(url, 1).await, D::pool(url, 1).await);
+        assert_ne!(first.__pool_address(), second.__pool_address());
+        assert_eq!(first.__pool_address(), first.clone().__pool_address());
+    }
+
+    check::<SeaOrm>().await;
+    check::<Deadpool>().await;
+}

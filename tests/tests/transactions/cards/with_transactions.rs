@@ -42,6 +42,20 @@ async fn a_point_is_refused_inside_a_transaction_that_could_not_commit_after_it(
     assert_eq!(locks.scope(by_default(db)).await.unwrap(), 0);
 }
 
+#[tokio::test]
+async fn a_transaction_does_not_run_for_a_key_in_doubt() {
+    let (postgres, db) = start().await;
+    pay(&db, 500, Provider::LosesAnswer).await.unwrap_err();
+
+    let retry = request(&alone(), "pay", 500).transaction(&db);
+    let error = retry
+        .run(|tx, _| Box::pin(book(tx, "account", "")))
+        .await
+        .unwrap_err();
+    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    assert_eq!(rows(&postgres), "0");
+}
+
 /// The version without `transaction` runs in the middle of the other one, because Redis has granted the lock twice.
 async fn overtaken(db: &PgPool, provider: Provider) -> Result<u32, Error> {
     let other = db.clone();
