@@ -17,55 +17,100 @@ pub(crate) async fn commit(
     lease: &LeaseInner,
     json: Option<Result<Vec<u8>, String>>,
 ) -> Result<(), LockError> {
-    let key = || lease.options.first_key();
     let limits = Limits::of(&lease.quorum, &lease.options);
-    let mut is_refused = false;
-    let mut has_sent_commit = false;
-    let committed = async {
-        let unstorable = |reason| refused(key(), format!("its result cannot be stored: {reason}"));
-        let json = json.transpose().map_err(unstorable)?;
-        let (receipt, ttl) = receipt::encode(&lease.options, rows.owner(), json);
-        let ended = limits
-            .with_timeout(rows.end(session, &receipt, ttl.as_millis()))
-            .await;
-        is_refused = matches!(&ended, Ok(Err(error)) if error.code.is_some());
-        let ended = discard_on_timeout(ended, session).map_err(|error| {
-            to_lock_error(key(), Step::End, &add_idle_timeout_hint(lease, error))
-        })?;
-        ended.map_err(|cause| claim_error(lease, cause))?;
-        has_sent_commit = true;
-        let committed = limits.with_timeout(standby::commit(session)).await;
-        discard_on_timeout(committed, session)
-            .map_err(|error| to_lock_error(key(), Step::Commit, &error))
-    };
-    let committed = committed.await;
-    // These errors can leave a transaction open on a responsive connection. After a timeout, a rollback would only time
-    // out again, so the session cleans up when it is dropped.
-    let is_open = matches!(
-        committed,
-        Err(LockError::Lost { .. } | LockError::TransactionRefused { .. })
-    );
-    if is_open && has_sent_commit {
-        // Skip the check for an early end, because PostgreSQL ends the transaction when it rejects a commit. SQLite
-        // keeps it open, so the rollback is still needed.
-        drop(discard_on_timeout(
-            limits.with_timeout(session.rollback()).await,
-            session,
-        ));
-    } else if (is_open || is_refused) && roll_back(lease, session).await {
-        return Err(lease.lost(ENDED_EARLY_REASON));
-    }
-    committed
+    write_record(session, rows, lease, json, limits).await?;
+    send_commit(session, lease, limits).await
 }
 
-/// Rolls back the body's transaction. If a body with `remember` is found to have ended the transaction itself, tries to
-/// write an in-doubt marker instead and returns `true`.
-pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> bool {
+/// Ends the claim and writes the idempotency record. If that fails on a responsive connection, rolls back.
+async fn write_record(
+    session: &mut impl Session,
+    rows: &Rows,
+    lease: &LeaseInner,
+    json: Option<Result<Vec<u8>, String>>,
+    limits: Limits<'_>,
+) -> Result<(), LockError> {
+    let key = || lease.options.first_key();
+    let json = match json.transpose() {
+        Ok(json) => json,
+        Err(reason) => {
+            let error = refused(key(), format!("its result cannot be stored: {reason}"));
+            return Err(roll_back_after(error, lease, session).await);
+        }
+    };
+
+    let (receipt, ttl) = receipt::encode(&lease.options, rows.owner(), json);
+    let ended = limits
+        .with_timeout(rows.end(session, &receipt, ttl.as_millis()))
+        .await;
+    let is_rejected = matches!(&ended, Ok(Err(error)) if error.code.is_some());
+    let error = match discard_on_timeout(ended, session) {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(cause)) => claim_error(lease, cause),
+        Err(error) => to_lock_error(key(), Step::End, &add_idle_timeout_hint(lease, error)),
+    };
+
+    if is_rejected || may_leave_transaction_open(&error) {
+        return Err(roll_back_after(error, lease, session).await);
+    }
+    Err(error)
+}
+
+async fn send_commit(
+    session: &mut impl Session,
+    lease: &LeaseInner,
+    limits: Limits<'_>,
+) -> Result<(), LockError> {
+    let committed = limits.with_timeout(standby::commit(session)).await;
+    let Err(error) = discard_on_timeout(committed, session) else {
+        return Ok(());
+    };
+
+    let error = to_lock_error(lease.options.first_key(), Step::Commit, &error);
+    if may_leave_transaction_open(&error) {
+        // Skip the check for an early end, because PostgreSQL ends the transaction when it rejects a commit. SQLite
+        // keeps it open, so the rollback is still needed.
+        let rolled_back = limits.with_timeout(session.rollback()).await;
+        drop(discard_on_timeout(rolled_back, session));
+    }
+    Err(error)
+}
+
+/// Whether the error can leave a transaction open on a responsive connection. After a timeout, a rollback would only
+/// time out again, so the session cleans up when it is dropped.
+fn may_leave_transaction_open(error: &LockError) -> bool {
+    matches!(
+        error,
+        LockError::Lost { .. } | LockError::TransactionRefused { .. }
+    )
+}
+
+/// Rolls back because of `error`, and returns the error to report.
+async fn roll_back_after(
+    error: LockError,
+    lease: &LeaseInner,
+    session: &mut impl Session,
+) -> LockError {
+    match roll_back(lease, session).await {
+        Rollback::NotCommitted => error,
+        Rollback::EndedEarly => lease.lost(ENDED_EARLY_REASON),
+    }
+}
+
+pub(crate) enum Rollback {
+    /// The transaction was rolled back, or ends with its connection.
+    NotCommitted,
+    /// A body with `remember` had ended the transaction itself, so a part of its work may be committed.
+    EndedEarly,
+}
+
+/// Rolls back the body's transaction. If that has ended early, tries to write an in-doubt marker instead.
+pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> Rollback {
     let limits = Limits::of(&lease.quorum, &lease.options);
     let rolled_back = match early_end::has_ended_early(session, lease).await {
         Ok(true) => {
             early_end::mark_in_doubt(session, lease).await;
-            return true;
+            return Rollback::EndedEarly;
         }
         // The database is not responding, so a rollback would only wait for another timeout.
         Err(error) if Cause::of(&error) == Cause::Down => Err(error),
@@ -82,7 +127,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
         let error = add_idle_timeout_hint(lease, error);
         tracing::warn!(name, %error, left_out, "transaction ended by the database");
     }
-    false
+    Rollback::NotCommitted
 }
 
 fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
