@@ -162,6 +162,16 @@ impl Guard {
             }
         };
         self.report_start(wait, Some(&not_run));
+        let replayed = self.finish_without_body(not_run, replay).await;
+        replayed.map(Begun::Replayed)
+    }
+
+    /// Releases the lock of a call whose body does not run, and returns the stored result or the error.
+    async fn finish_without_body<R: Replay>(
+        &mut self,
+        not_run: NotRun,
+        replay: &R,
+    ) -> Result<R::Value, LockError> {
         if self.lease.is_some() {
             if not_run.is_done() {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
@@ -177,7 +187,7 @@ impl Guard {
             NotRun::Error(error) => Err(error),
         };
         self.report_replay(replayed.as_ref().err());
-        replayed.map(Begun::Replayed)
+        replayed
     }
 
     /// Adds the wait for the lock to the error for a busy row. With `redis = optional`, the lease has only the rest of
