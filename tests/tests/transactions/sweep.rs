@@ -120,8 +120,9 @@ async fn assert_retention(url: &str) {
             "{kind} on its last day"
         );
 
-        // That call has kept the row for at least another week.
-        let_pass(&db, 31 * DAY).await;
+        // That call has kept the row for another week, or for the life of its new marker.
+        let extension = if kind == "withdrawn marker" { 30 } else { 7 };
+        let_pass(&db, (extension + 1) * DAY).await;
         sweep(&db).await;
         assert!(!has_row(&db, kind).await, "{kind} is never deleted");
     }

@@ -7,7 +7,7 @@ fn before_each_claim(postgres: &Postgres, statements: &str) {
         "CREATE OR REPLACE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {statements} RETURN NEW; END$$"
     ));
     postgres.query(
-        "CREATE OR REPLACE TRIGGER delay BEFORE INSERT ON lock_claims_v1 FOR EACH ROW WHEN (NEW.owner <> 'missing') EXECUTE FUNCTION delay()",
+        "DROP TRIGGER IF EXISTS delay ON lock_claims_v1; CREATE TRIGGER delay BEFORE INSERT ON lock_claims_v1 FOR EACH ROW WHEN (NEW.owner <> 'missing') EXECUTE FUNCTION delay()",
     );
 }
 

@@ -88,11 +88,14 @@ async fn the_body_has_its_isolation_level() {
         (Isolation::RepeatableRead, "repeatable read"),
         (Isolation::Serializable, "serializable"),
     ] {
-        let lock = account(&alone(), TTL).transaction(&db).isolation(level);
-        let seen = lock.run(|tx, _| {
-            Box::pin(sqlx::query_scalar::<_, String>("SHOW transaction_isolation").fetch_one(tx))
-        });
-        assert_eq!(seen.await.unwrap().unwrap(), expected);
+        for lock in [account(&alone(), TTL), alone().lock("needs redis")] {
+            let seen = lock.transaction(&db).isolation(level).run(|tx, _| {
+                Box::pin(
+                    sqlx::query_scalar::<_, String>("SHOW transaction_isolation").fetch_one(tx),
+                )
+            });
+            assert_eq!(seen.await.unwrap().unwrap(), expected);
+        }
     }
 }
 
