@@ -1,4 +1,4 @@
-//! A payment that takes effect once, although its client retries it. See `docs/payments.md`.
+//! A payment that takes effect once, although its client retries it. See `docs/guide/payments.md`.
 //!
 //! Run it with `cargo run --example debit --features sqlite`.
 

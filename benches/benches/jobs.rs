@@ -1,4 +1,4 @@
-//! How punctual jobs and leaders are on five servers, and what idle jobs cost. `docs/benchmarks.md` shows the results.
+//! How punctual jobs and leaders are on five servers, and what idle jobs cost. `docs/design/benchmarks.md` shows the results.
 //!
 //! Run it with `cargo bench --package lock-benches --bench jobs`. It starts itself again for each replica.
 

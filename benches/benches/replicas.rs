@@ -1,4 +1,4 @@
-//! The cost of waiting for replicas. `docs/benchmarks.md` shows the results.
+//! The cost of waiting for replicas. `docs/design/benchmarks.md` shows the results.
 //!
 //! Run it with `cargo bench --package lock-benches --bench replicas`.
 

@@ -1,4 +1,4 @@
-//! The cost of a `tracing` subscriber and a metrics recorder. `docs/benchmarks.md` shows the results.
+//! The cost of a `tracing` subscriber and a metrics recorder. `docs/design/benchmarks.md` shows the results.
 //!
 //! Run it with `cargo bench --package lock-benches --bench telemetry --features metrics`.
 //!

@@ -1,4 +1,4 @@
-//! The actix service of `docs/other-providers.md`.
+//! The actix service of `docs/recipes/card-payments.md`.
 
 mod pay;
 mod payment;

@@ -1,4 +1,4 @@
-//! The payment types and the HTTP status for each error, shared by the services in `docs/other-providers.md`.
+//! The payment types and the HTTP status for each error, shared by the services in `docs/recipes/card-payments.md`.
 
 use lock_runtime::{IdempotencyKey, LockError};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Graceful shutdown, shared by the services in `docs/other-providers.md`.
+//! Graceful shutdown, shared by the services in `docs/recipes/card-payments.md`.
 
 use std::time::Duration;
 

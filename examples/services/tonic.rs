@@ -1,4 +1,4 @@
-//! The tonic service of `docs/other-providers.md`.
+//! The tonic service of `docs/recipes/card-payments.md`.
 
 mod pay;
 mod payment;

@@ -55,9 +55,9 @@ mod pages {
     struct Readme;
     #[doc = include_str!("../../lock-runtime/README.md")]
     struct PackageReadme;
-    #[doc = include_str!("../../docs/cron.md")]
+    #[doc = include_str!("../../docs/guide/jobs.md")]
     struct Cron;
-    #[doc = include_str!("../../docs/deployment.md")]
+    #[doc = include_str!("../../docs/guide/deployment.md")]
     struct Deployment;
     #[doc = include_str!("../../docs/recipes/billing.md")]
     struct Billing;
@@ -65,13 +65,13 @@ mod pages {
     struct MoreJobs;
     #[doc = include_str!("../../docs/recipes/mailing.md")]
     struct Mailing;
-    #[doc = include_str!("../../docs/handlers.md")]
+    #[doc = include_str!("../../docs/guide/locks.md")]
     struct Handlers;
-    #[doc = include_str!("../../docs/recipes.md")]
+    #[doc = include_str!("../../docs/recipes/README.md")]
     struct Recipes;
-    #[doc = include_str!("../../docs/redis.md")]
+    #[doc = include_str!("../../docs/reference/redis.md")]
     struct Redis;
-    #[doc = include_str!("../../docs/telemetry.md")]
+    #[doc = include_str!("../../docs/operations/telemetry.md")]
     struct Telemetry;
 }
 

@@ -1,4 +1,4 @@
-//! Compares this library with other libraries. `docs/benchmarks.md` shows the results.
+//! Compares this library with other libraries. `docs/design/benchmarks.md` shows the results.
 //!
 //! Run it with `scripts/bench`. Each benchmark has a number: `scripts/bench --rows 4,6` runs two of them.
 //!

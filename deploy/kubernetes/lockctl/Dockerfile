@@ -1,4 +1,4 @@
-# A static lockctl, which an init container can copy into another container. docs/lockctl.md says which images can run it.
+# A static lockctl, which an init container can copy into another container. docs/reference/lockctl.md says which images can run it.
 # Build it in the root of a clone of the whole repository:
 #
 #     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.1.13 .

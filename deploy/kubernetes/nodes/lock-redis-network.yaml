@@ -1,5 +1,5 @@
 # Restricts traffic to and from the lock nodes, if the cluster's network plugin enforces policies. Passwords and locks
-# are sent unencrypted, so use TLS if others could read the traffic (../../../docs/redis.md#tls).
+# are sent unencrypted, so use TLS if others could read the traffic (../../../docs/reference/redis.md#tls).
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -5,7 +5,7 @@ use crate::site::Site;
 /// Runs `script` in an empty folder that stands in for the printed paths. There, `job` runs the printed line, and
 /// `provide PROGRAM CODE` creates a program.
 fn output_of(schedule: &str, script: &str) -> String {
-    let page = include_str!("../../../docs/lockctl.md");
+    let page = include_str!("../../../docs/reference/lockctl.md");
     let line = page.lines().find_map(|line| line.strip_prefix(schedule));
     // This makes the job due now, and not again during the test.
     let hour = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600 % 24;

@@ -170,7 +170,7 @@ async fn a_repeated_command_that_stops_for_a_shutdown_is_no_error() {
 #[tokio::test]
 async fn crontab_lines_that_shared_a_flock_both_run() {
     let site = Site::start(1);
-    let page = include_str!("../../../docs/lockctl.md");
+    let page = include_str!("../../../docs/reference/lockctl.md");
     let start = |schedule: &str, program: &str, script: &str| {
         let line = page.lines().find_map(|line| line.strip_prefix(schedule));
         // This makes the job due at any time of day.

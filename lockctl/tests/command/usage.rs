@@ -132,7 +132,7 @@ fn help_and_completions_need_no_server() {
 
 #[test]
 fn the_documented_unit_signals_only_lockctl_and_has_valid_flags() {
-    let page = include_str!("../../../docs/lockctl.md");
+    let page = include_str!("../../../docs/reference/lockctl.md");
     assert!(page.lines().any(|line| line == "KillMode=mixed"));
     let mut lines = page.lines();
     let start = lines.find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/"));

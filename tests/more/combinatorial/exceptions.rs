@@ -14,7 +14,10 @@ pub(super) struct Exception {
 
 pub(super) const EXCEPTIONS: &[Exception] = &[
     Exception {
-        stated: ("docs/guarantees.md", "Conditions for mutual exclusion"),
+        stated: (
+            "docs/guide/guarantees.md",
+            "Conditions for mutual exclusion",
+        ),
         rules: &[PassesTwice, TwoAnswers, RunsAgain],
         applies: |story| {
             let is_forgotten = |call: &Call| {
@@ -26,7 +29,10 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/guarantees.md", "Conditions for mutual exclusion"),
+        stated: (
+            "docs/guide/guarantees.md",
+            "Conditions for mutual exclusion",
+        ),
         rules: &[Overlaps],
         applies: |story| {
             each_overlap(story, |first, second| {
@@ -42,17 +48,17 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/guarantees.md", "What a lock cannot do"),
+        stated: ("docs/guide/guarantees.md", "What a lock cannot do"),
         rules: &[Overlaps],
         applies: |story| each_overlap(story, |first, _| first.has_outlived_ttl),
     },
     Exception {
-        stated: ("docs/job-failures.md", "When a job runs twice"),
+        stated: ("docs/reference/jobs.md", "When a job runs twice"),
         rules: &[TwoAnswers, RunsAgain],
         applies: |story| is_in_redis(story) && succeeded_during(story, "redis is away"),
     },
     Exception {
-        stated: ("docs/job-failures.md", "When a job runs twice"),
+        stated: ("docs/reference/jobs.md", "When a job runs twice"),
         rules: &[RunsAgain],
         applies: |story| {
             let has_died = |call: &Call| call.replica == 0 && story.happened("the process ends");
@@ -78,7 +84,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/transaction-details.md", "Roll it out"),
+        stated: ("docs/reference/transactions.md", "Roll it out"),
         rules: &[PassesTwice, TwoAnswers, RunsAgain],
         applies: |story| {
             let ran_without_database = |call: &Call| call.store == "redis" && call.has_begun();
@@ -87,7 +93,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         stated: (
-            "docs/transaction-details.md",
+            "docs/reference/transactions.md",
             "When a transaction ends early",
         ),
         rules: &[CommitsTwice],
@@ -107,7 +113,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         stated: (
-            "docs/transaction-details.md",
+            "docs/reference/transactions.md",
             "When a transaction ends early",
         ),
         rules: &[CommitsDespiteError],
@@ -119,7 +125,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/promises.md", "Promises"),
+        stated: ("docs/design/verification.md", "Promises"),
         rules: &[BusyWithoutHolder],
         applies: |story| {
             let mut busy = story.calls.iter().filter(|call| call.is_busy_in_redis());

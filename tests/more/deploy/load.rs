@@ -1,7 +1,7 @@
 //! Short runs of `scripts/load`: a service under load sells nothing twice, even if lock nodes or one of its processes
 //! fail.
 //!
-//! `docs/benchmarks.md` has the results of longer runs with 500 customers.
+//! `docs/design/benchmarks.md` has the results of longer runs with 500 customers.
 
 use lock_tests::DEADLINE;
 use lock_tests::processes::Peer;

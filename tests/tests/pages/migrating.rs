@@ -1,4 +1,4 @@
-//! The code of `docs/migrating.md`, next to a client that locks with plain `SET NX PX`.
+//! The code of `docs/recipes/migrating.md`, next to a client that locks with plain `SET NX PX`.
 
 use lock_runtime::{Lease, LockError, LockManager};
 use lock_tests::{DEADLINE, RedisServer as Redis, eventually, patient_builder, ready, stays};

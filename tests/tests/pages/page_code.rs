@@ -5,7 +5,7 @@ use super::text::{anchor, files, pages, read, repository};
 /// Pages that print parts of these files. All other Rust code is in doctests.
 const EXCERPTS: [(&str, &[&str]); 7] = [
     (
-        "docs/handlers.md",
+        "docs/guide/locks.md",
         &[
             "README.md",
             "tests/more/payments/recipes/actix_handler.rs",
@@ -14,9 +14,12 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
             "tests/tests/lease/shutdown/recipes/two_servers.rs",
         ],
     ),
-    ("docs/migrating.md", &["tests/tests/pages/migrating.rs"]),
     (
-        "docs/payments.md",
+        "docs/recipes/migrating.md",
+        &["tests/tests/pages/migrating.rs"],
+    ),
+    (
+        "docs/guide/payments.md",
         &[
             "tests/more/transactions/recipes/purchase.rs",
             "tests/more/transactions/recipes/debit.rs",
@@ -24,19 +27,22 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
         ],
     ),
     (
-        "docs/payment-details.md",
+        "docs/reference/stored-results.md",
         &[
             "tests/more/transactions/recipes/rent.rs",
             "tests/more/transactions/recipes/extended.rs",
         ],
     ),
-    ("docs/other-providers.md", &["examples/services/pay.rs"]),
     (
-        "docs/transactions.md",
+        "docs/recipes/card-payments.md",
+        &["examples/services/pay.rs"],
+    ),
+    (
+        "docs/guide/transactions.md",
         &["tests/more/transactions/recipes/withdraw.rs"],
     ),
     (
-        "docs/transaction-details.md",
+        "docs/reference/transactions.md",
         &[
             "tests/more/transactions/recipes/fee.rs",
             "tests/orms/tests/orms/recipes.rs",

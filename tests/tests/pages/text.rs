@@ -1,4 +1,4 @@
-//! The documentation: every link has a target, and every message in `docs/errors.md` exists in the code.
+//! The documentation: every link has a target, and every message in `docs/reference/errors.md` exists in the code.
 
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
@@ -126,10 +126,10 @@ fn sources() -> String {
     all
 }
 
-/// A user who gets an error searches `docs/errors.md` for its exact words.
+/// A user who gets an error searches `docs/reference/errors.md` for its exact words.
 #[test]
 fn every_documented_message_exists() {
-    let page = prose(&repository().join("docs/errors.md"));
+    let page = prose(&repository().join("docs/reference/errors.md"));
     let sources = sources().replace('`', "");
     let headings = page
         .lines()
@@ -164,7 +164,7 @@ fn every_documented_message_exists() {
             count += 1;
             assert!(
                 sources.contains(part),
-                "docs/errors.md: no message in the code contains {part:?}"
+                "docs/reference/errors.md: no message in the code contains {part:?}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Compares the expanded statements with their formatted snapshots in `docs/sql`. Set `EXPANSIONS=overwrite` to update
+//! Compares the expanded statements with their formatted snapshots in `docs/design/sql`. Set `EXPANSIONS=overwrite` to update
 //! the snapshots.
 
 use std::fmt::Write;
@@ -73,7 +73,7 @@ fn check_snapshot(dialect: Dialect, file: &str, syntax: sqlformat::Dialect) {
         writeln!(expanded, "\n-- {title}\n{formatted};").unwrap();
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../docs/sql")
+        .join("../docs/design/sql")
         .join(file);
     if std::env::var_os("EXPANSIONS").is_some_and(|value| value == "overwrite") {
         fs::write(&path, &expanded).unwrap();
@@ -81,7 +81,7 @@ fn check_snapshot(dialect: Dialect, file: &str, syntax: sqlformat::Dialect) {
     let snapshot = fs::read_to_string(&path).unwrap_or_default();
     assert!(
         expanded == snapshot,
-        "docs/sql/{file} differs from:\n{expanded}"
+        "docs/design/sql/{file} differs from:\n{expanded}"
     );
 }
 

@@ -1,6 +1,6 @@
 //! Histogram bucket boundaries, as expected by the dashboard and alerts in `deploy`.
 //!
-//! Pass [`ALL`] to your exporter. `docs/telemetry.md` has the code for Prometheus.
+//! Pass [`ALL`] to your exporter. `docs/operations/telemetry.md` has the code for Prometheus.
 
 use super::catalogue;
 

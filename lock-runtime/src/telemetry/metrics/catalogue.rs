@@ -1,4 +1,4 @@
-//! The names and descriptions of all metrics. `docs/telemetry.md` explains them.
+//! The names and descriptions of all metrics. `docs/operations/telemetry.md` explains them.
 
 use super::recorders::{self, Kind, Unit};
 

@@ -169,7 +169,7 @@ fn each_alert_has_a_severity_a_description_and_a_section_in_the_runbook() {
 
 #[test]
 fn rules_only_use_documented_metrics() {
-    let documented = read(&repository("docs/telemetry.md"));
+    let documented = read(&repository("docs/operations/telemetry.md"));
     for rule in rules() {
         for metric in metrics_in(text(&rule["expr"])) {
             assert!(documented.contains(&format!("`{metric}`")), "{metric}");

@@ -1,4 +1,4 @@
-//! The tables of `docs/telemetry.md` and `docs/log-events.md` are complete, and contain nothing that does not exist.
+//! The tables of `docs/operations/telemetry.md` and `docs/operations/log-events.md` are complete, and contain nothing that does not exist.
 
 use crate::operators::telemetry::metrics_recorder;
 use crate::operators::telemetry::scenario::{SECRET, run_everything};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use tracing::Level;
 
-const TELEMETRY: &str = "docs/telemetry.md";
+const TELEMETRY: &str = "docs/operations/telemetry.md";
 
 /// The cells of the table below a heading, without the header of the table.
 fn table(path: &str, heading: &str) -> Vec<Vec<String>> {
@@ -162,7 +162,7 @@ fn check_spans(recorder: &TraceRecorder) {
 type EventRow = (String, String, BTreeSet<String>);
 
 fn documented_events() -> BTreeSet<EventRow> {
-    let rows = table("docs/log-events.md", "Events")
+    let rows = table("docs/operations/log-events.md", "Events")
         .into_iter()
         .map(|row| {
             let [level, message, fields, _] = &row[..] else {

@@ -1,4 +1,4 @@
-//! Metrics, spans and events match `docs/telemetry.md`, and contain no keys above the level `DEBUG`.
+//! Metrics, spans and events match `docs/operations/telemetry.md`, and contain no keys above the level `DEBUG`.
 
 mod both_versions;
 mod call_metrics;

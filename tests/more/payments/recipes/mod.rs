@@ -1,4 +1,4 @@
-//! The recipes and the services of `docs/payments.md` and `docs/other-providers.md`.
+//! The recipes and the services of `docs/guide/payments.md` and `docs/recipes/card-payments.md`.
 
 mod each_framework;
 mod job;

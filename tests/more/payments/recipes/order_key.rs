@@ -1,8 +1,8 @@
-//! The idempotency key that `docs/other-providers.md` derives from an order.
+//! The idempotency key that `docs/recipes/card-payments.md` derives from an order.
 
 use crate::payments::service::Backend;
 
-const PAGE: &str = include_str!("../../../../docs/other-providers.md");
+const PAGE: &str = include_str!("../../../../docs/recipes/card-payments.md");
 
 #[tokio::test]
 async fn two_tabs_pay_a_declined_order_with_one_charge() {

@@ -1,4 +1,4 @@
-//! The steps of `docs/upgrading/older.md` from the earlier card recipes.
+//! The steps of `docs/operations/upgrading-recipes.md` from the earlier card recipes.
 
 use super::job::sql_after;
 use super::{assert_charged_but_not_booked, assert_retries};
@@ -6,7 +6,7 @@ use crate::payments::provider::id;
 use crate::payments::service::Backend;
 use lock_tests::{DEADLINE, eventually};
 
-const PAGE: &str = include_str!("../../../../docs/upgrading/older.md");
+const PAGE: &str = include_str!("../../../../docs/operations/upgrading-recipes.md");
 
 const EARLIER_TABLES: &str = "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL)";
 

@@ -81,7 +81,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// The text in `docs/faults.md`.
+    /// The text in `docs/design/faults.md`.
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Works => "works",
@@ -206,7 +206,7 @@ impl Recovery {
         }
     }
 
-    /// The text in `docs/faults.md`.
+    /// The text in `docs/design/faults.md`.
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::AtOnce => "at once",
@@ -313,7 +313,7 @@ impl FaultKind {
 /// A row of the table.
 #[derive(Debug)]
 pub(crate) struct Fault {
-    /// The text in `docs/faults.md`.
+    /// The text in `docs/design/faults.md`.
     pub(crate) description: &'static str,
     pub(crate) kind: FaultKind,
     /// If a majority of several nodes is faulty.

@@ -1,4 +1,4 @@
-//! The table of all faults. Each row is tested in every phase, and appears in `docs/faults.md`.
+//! The table of all faults. Each row is tested in every phase, and appears in `docs/design/faults.md`.
 
 use crate::quorum::fault_matrix::fake_server::Response;
 use crate::quorum::fault_matrix::fault::Outcome::{

@@ -4,7 +4,7 @@
 //! If a minority of the nodes is faulty, everything must work. If a majority is faulty, the table shows the expected
 //! error. After the fault, the same manager must work again, and no key may remain.
 //!
-//! [`page`] generates `docs/faults.md` from the table.
+//! [`page`] generates `docs/design/faults.md` from the table.
 
 mod break_node;
 mod credentials;

@@ -1,4 +1,4 @@
-//! Generates `docs/faults.md` from the table of faults.
+//! Generates `docs/design/faults.md` from the table of faults.
 //!
 //! `FAULTS=overwrite` writes the page anew. Without it, the test only checks that the page agrees with the table.
 
@@ -16,20 +16,20 @@ fn page() -> String {
         "\
 # What happens if a server fails
 
-`scripts/faults` generates this page from [the fault matrix](../tests/more/quorum/fault_matrix/faults.rs), which injects each failure in each phase of a call, with one, three and five servers.
+`scripts/faults` generates this page from [the fault matrix](../../tests/more/quorum/fault_matrix/faults.rs), which injects each failure in each phase of a call, with one, three and five servers.
 
 **If fewer than half of the servers fail, everything keeps working**. Acquiring a free lock takes at most one `node_timeout` longer.
 
 **If half or more of the servers fail**, or the only one does, the table shows the result:
 
-- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](promises.md#how-long-a-call-can-take). `NoQuorum` includes [each server's reason](errors.md#per-server-errors).
+- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](verification.md#how-long-a-call-can-take). `NoQuorum` includes [each server's reason](../reference/errors.md#per-server-errors).
 - If a connection is reset, as an idle one often is on serverless platforms, the call reconnects, releases its owner token, and tries once more with a new token. The reconnect has to finish within `node_timeout`.
 - A call also tries once more if its process was paused during the request, for longer than `ttl` or twice `node_timeout`.
 - `Unreachable` and `NotOwner` are errors of `lease.release()`. A guarded function logs them and still returns its result.
 - No call hangs, and no lock is left behind. The process recovers without a restart, as the last column shows.
 
-If a running server **deletes** a lock, the next renewal restores it. Until then, [two functions may run](guarantees.md#conditions-for-mutual-exclusion).
-*Reported* means that the holder [logs an error and counts a loss](guarantees.md#when-a-lock-vanishes-from-redis).
+If a running server **deletes** a lock, the next renewal restores it. Until then, [two functions may run](../guide/guarantees.md#conditions-for-mutual-exclusion).
+*Reported* means that the holder [logs an error and counts a loss](../guide/guarantees.md#when-a-lock-vanishes-from-redis).
 
 *Connecting* means that the failure began before the process started. *Waiting* means that another caller holds the lock, and then releases it.
 
@@ -83,10 +83,14 @@ fn outcome(fault: &Fault, phase: Phase) -> String {
 
 #[test]
 fn the_page_agrees_with_the_table() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/faults.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/design/faults.md");
     if std::env::var_os("FAULTS").is_some_and(|value| value == "overwrite") {
-        std::fs::write(&file, page()).expect("writing docs/faults.md failed");
+        std::fs::write(&file, page()).expect("writing docs/design/faults.md failed");
     }
     let found = std::fs::read_to_string(&file).unwrap_or_default();
-    assert_eq!(found, page(), "docs/faults.md is stale: run scripts/faults");
+    assert_eq!(
+        found,
+        page(),
+        "docs/design/faults.md is stale: run scripts/faults"
+    );
 }

@@ -9,7 +9,7 @@ use lock_runtime::distributed_lock;
 const BOOKINGS: &str = "SELECT count(*) FROM bookings";
 
 async fn upgrade(db: &PgPool) -> sqlx::Result<()> {
-    let page = include_str!("../../../../docs/upgrading/older.md");
+    let page = include_str!("../../../../docs/operations/upgrading-recipes.md");
     let mut connection = db.acquire().await?.detach();
     for statement in block(page, "## From 0.1.8", "sql").lines() {
         if statement.starts_with("CREATE") {
@@ -43,7 +43,7 @@ async fn assert_another_prefix_is_an_error(db: &PgPool) {
 #[tokio::test]
 async fn a_transfer_with_another_prefix_is_not_repeated() {
     let (postgres, db) = start().await;
-    let page = include_str!("../../../../docs/recipes.md");
+    let page = include_str!("../../../../docs/recipes/README.md");
     postgres.query(block(page, "## Transfer between", "sql"));
     postgres.query("CREATE TABLE accounts AS SELECT generate_series(1, 2) AS id, 100 AS cents");
     let send = |prefix, from, to, cents| {

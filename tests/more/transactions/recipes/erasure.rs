@@ -12,7 +12,7 @@ async fn only_the_erased_customer_is_booked_again() {
     let call = |customer| locks.scope(debit(db.clone(), customer, super::client_key(1), 5));
     assert!(call(7).await.unwrap() && call(70).await.unwrap());
     assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "4");
-    let page = include_str!("../../../../docs/payment-details.md");
+    let page = include_str!("../../../../docs/reference/stored-results.md");
     postgres.query(block(page, "## Erase a customer", "sql"));
     postgres.query("DELETE FROM debits");
     assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "2");

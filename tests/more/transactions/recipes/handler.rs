@@ -1,4 +1,4 @@
-//! The axum handler of `docs/payments.md`, in a process of its own.
+//! The axum handler of `docs/guide/payments.md`, in a process of its own.
 
 use super::{BALANCE, account_with_100_cents, replica};
 use crate::transactions::*;

@@ -1,4 +1,4 @@
-//! The recipes with a database, as the README, `docs/recipes.md` and `docs/transactions.md` print them.
+//! The recipes with a database, as the README, `docs/recipes/README.md` and `docs/guide/transactions.md` print them.
 
 mod bookings;
 mod calls;
@@ -35,10 +35,10 @@ fn client_key(number: u128) -> lock_runtime::IdempotencyKey {
 
 const BALANCE: &str = "SELECT cents FROM accounts WHERE id = 7";
 
-/// Creates the tables of `docs/payments.md`, and an account for customer 7.
+/// Creates the tables of `docs/guide/payments.md`, and an account for customer 7.
 async fn account_with_100_cents() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
-    let page = include_str!("../../../../docs/payments.md");
+    let page = include_str!("../../../../docs/guide/payments.md");
     postgres.query(block(page, "### Set up the database", "sql"));
     postgres.query("INSERT INTO accounts VALUES (7, 100)");
     (postgres, db)
@@ -55,7 +55,7 @@ fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
 #[test]
 fn the_pages_print_these_recipes() {
     let readme = include_str!("../../../../README.md");
-    let recipes = include_str!("../../../../docs/recipes.md");
+    let recipes = include_str!("../../../../docs/recipes/README.md");
     for (page, recipe) in [
         (readme, include_str!("debit.rs")),
         (recipes, include_str!("total.rs")),

@@ -11,7 +11,7 @@ include!("subscription.rs");
 
 async fn with_invoice() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
-    let page = include_str!("../../../../docs/recipes.md");
+    let page = include_str!("../../../../docs/recipes/README.md");
     postgres.query(block(page, "## Process a webhook", "sql"));
     postgres.query("CREATE TABLE invoices AS SELECT 1 AS id, 0 AS paid");
     (postgres, db)

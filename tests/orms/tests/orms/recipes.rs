@@ -1,4 +1,4 @@
-//! The functions for both ORMs in `docs/transaction-details.md`.
+//! The functions for both ORMs in `docs/reference/transactions.md`.
 
 use anyhow::Result;
 use diesel::ExpressionMethods;

@@ -1,4 +1,4 @@
-//! The test of `docs/payments.md`, with that page's `debit`. `main.rs` runs it with a server.
+//! The test of `docs/guide/payments.md`, with that page's `debit`. `main.rs` runs it with a server.
 
 include!("../../../more/transactions/recipes/debit.rs");
 

@@ -20,7 +20,7 @@ const MAX_MEMORY_MIB: usize = 250;
 /// The same limit with `--pause`, during which failed renewals need more memory.
 const MAX_MEMORY_WITH_PAUSE_MIB: usize = 320;
 
-/// A manager's limit on held locks plus waiting calls, as documented in `docs/errors.md`.
+/// A manager's limit on held locks plus waiting calls, as documented in `docs/reference/errors.md`.
 const MAX_CALLS: usize = 500_000;
 
 /// The maximum number of calls that acquire their locks concurrently.

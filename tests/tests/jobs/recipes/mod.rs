@@ -1,9 +1,9 @@
-//! The recipes for jobs, as `docs/cron.md` and `docs/recipes` print them. Only the empty function at their end is replaced.
+//! The recipes for jobs, as `docs/guide/jobs.md` and `docs/recipes` print them. Only the empty function at their end is replaced.
 
 #[test]
 fn the_pages_print_these_recipes() {
     let pages = concat!(
-        include_str!("../../../../docs/cron.md"),
+        include_str!("../../../../docs/guide/jobs.md"),
         include_str!("../../../../docs/recipes/billing.md"),
         include_str!("../../../../docs/recipes/jobs.md"),
         include_str!("../../../../docs/recipes/mailing.md"),

@@ -305,7 +305,7 @@ const TWO_PURCHASES: &str = r#"
 #[tokio::test]
 async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
-    let setup = |language| block("docs/payments.md", "Set up the database", language);
+    let setup = |language| block("docs/guide/payments.md", "Set up the database", language);
     // The compiler rejects this mistake for an `IdempotencyKey`, so only `request` protects other types.
     let without_braces = replaced(&source, "debit:{customer}:{id}", "debit:{customer}:id");
     let without_braces = replaced(&without_braces, "id: IdempotencyKey", "id: String");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const PAGES: [&str; 2] = [
     include_str!("../../../../../docs/recipes/mailing.md"),
-    include_str!("../../../../../docs/upgrading/older.md"),
+    include_str!("../../../../../docs/operations/upgrading-recipes.md"),
 ];
 
 /// Set only in a replica, to the name of its job.
