@@ -130,7 +130,7 @@ fn not_async(signature: &Signature) -> Error {
         signature.fn_token.span,
         "`#[distributed_lock]` needs an `async fn`, or one that ends in `async move { … }` or \
          `Box::pin(async move { … })`.\n\
-         For blocking work, await `spawn_blocking` in an `async fn` with `on_cancel = finish`: see docs/recipes/README.md#run-blocking-work.\n\
+         For blocking work, await `spawn_blocking` in an `async fn` with `on_cancel = finish`: see docs/recipes/blocking-work.md.\n\
          If another attribute has taken the `async` away, such as `#[tokio::test]`, write `#[distributed_lock]` above it.",
     )
 }

@@ -56,7 +56,7 @@ mod pages {
     #[doc = include_str!("../../lock-runtime/README.md")]
     struct PackageReadme;
     #[doc = include_str!("../../docs/guide/jobs.md")]
-    struct Cron;
+    struct Jobs;
     #[doc = include_str!("../../docs/guide/deployment.md")]
     struct Deployment;
     #[doc = include_str!("../../docs/recipes/billing.md")]
@@ -66,9 +66,21 @@ mod pages {
     #[doc = include_str!("../../docs/recipes/mailing.md")]
     struct Mailing;
     #[doc = include_str!("../../docs/guide/locks.md")]
-    struct Handlers;
-    #[doc = include_str!("../../docs/recipes/README.md")]
-    struct Recipes;
+    struct Locks;
+    #[doc = include_str!("../../docs/guide/shutdown.md")]
+    struct Shutdown;
+    #[doc = include_str!("../../docs/recipes/blocking-work.md")]
+    struct BlockingWork;
+    #[doc = include_str!("../../docs/recipes/fencing.md")]
+    struct Fencing;
+    #[doc = include_str!("../../docs/recipes/outbox.md")]
+    struct Outbox;
+    #[doc = include_str!("../../docs/recipes/schema-migrations.md")]
+    struct SchemaMigrations;
+    #[doc = include_str!("../../docs/recipes/totals.md")]
+    struct Totals;
+    #[doc = include_str!("../../docs/recipes/webhooks.md")]
+    struct Webhooks;
     #[doc = include_str!("../../docs/reference/redis.md")]
     struct Redis;
     #[doc = include_str!("../../docs/operations/telemetry.md")]

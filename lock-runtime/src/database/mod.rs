@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// A PostgreSQL or SQLite connection pool.
 ///
-/// `docs/guide/transactions.md` lists the supported drivers, and `docs/reference/transactions.md` shows how to add another.
+/// `docs/reference/transactions.md` lists the supported drivers, and shows how to add another.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the `database` of a lock",
     label = "this must be a pool, or dereference to one",

@@ -84,7 +84,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/reference/transactions.md", "Roll it out"),
+        stated: ("docs/operations/rollouts.md", "Add a database"),
         rules: &[PassesTwice, TwoAnswers, RunsAgain],
         applies: |story| {
             let ran_without_database = |call: &Call| call.store == "redis" && call.has_begun();
@@ -125,7 +125,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/design/verification.md", "Promises"),
+        stated: ("docs/design/verification.md", "Verification"),
         rules: &[BusyWithoutHolder],
         applies: |story| {
             let mut busy = story.calls.iter().filter(|call| call.is_busy_in_redis());

@@ -3,14 +3,15 @@
 use super::text::{anchor, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 7] = [
+const EXCERPTS: [(&str, &[&str]); 8] = [
     (
-        "docs/guide/locks.md",
+        "docs/guide/shutdown.md",
         &[
-            "README.md",
             "tests/more/payments/recipes/actix_handler.rs",
+            "tests/more/payments/recipes/failing_server.rs",
             "tests/tests/lease/shutdown/recipes/consumer.rs",
             "tests/tests/lease/shutdown/recipes/startup.rs",
+            "tests/tests/lease/shutdown/recipes/token.rs",
             "tests/tests/lease/shutdown/recipes/two_servers.rs",
         ],
     ),
@@ -23,28 +24,35 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
         &[
             "tests/more/transactions/recipes/purchase.rs",
             "tests/more/transactions/recipes/debit.rs",
+            "tests/more/transactions/recipes/transfer.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],
     ),
     (
-        "docs/reference/stored-results.md",
-        &[
-            "tests/more/transactions/recipes/rent.rs",
-            "tests/more/transactions/recipes/extended.rs",
-        ],
+        "docs/operations/rollouts.md",
+        &["tests/more/transactions/recipes/extended.rs"],
     ),
     (
         "docs/recipes/card-payments.md",
         &["examples/services/pay.rs"],
     ),
     (
+        "docs/recipes/webhooks.md",
+        &["tests/more/transactions/recipes/foreign_event.rs"],
+    ),
+    (
         "docs/guide/transactions.md",
-        &["tests/more/transactions/recipes/withdraw.rs"],
+        &[
+            "tests/more/transactions/recipes/purchase.rs",
+            "tests/more/transactions/recipes/withdraw.rs",
+            "tests/tests/pages/newcomer/slow/withdraw_test.rs",
+        ],
     ),
     (
         "docs/reference/transactions.md",
         &[
             "tests/more/transactions/recipes/fee.rs",
+            "tests/more/transactions/recipes/rent.rs",
             "tests/orms/tests/orms/recipes.rs",
         ],
     ),

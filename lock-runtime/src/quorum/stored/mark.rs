@@ -51,7 +51,7 @@ impl Grant {
     /// marker in the database. The handle's owner token holds no lock, so it cannot store a marker.
     ///
     /// Such a function usually has no fencing token, so the handle uses `TOKEN_LIMIT`, and its `delete` removes any
-    /// marker. If delayed, it can remove the marker of a later function without `database`. `docs/reference/transactions.md`
+    /// marker. If delayed, it can remove the marker of a later function without `database`. `docs/operations/rollouts.md`
     /// requires stopping such processes first, or a separate duplicate check.
     #[cfg_attr(
         not(feature = "remember"),

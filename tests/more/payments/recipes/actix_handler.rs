@@ -1,4 +1,4 @@
-//! The actix-web code of `docs/guide/locks.md`, with the work that `lock_tests::processes::stops` expects.
+//! The actix-web code of `docs/guide/shutdown.md`, with the work that `lock_tests::processes::stops` expects.
 //!
 //! `examples/services` builds this program, because that package compiles actix-web.
 

@@ -5,11 +5,14 @@
 #[path = "../../../../examples/services/proto.rs"]
 mod proto;
 
+use std::net::SocketAddr;
+
 use actix_web::{App, HttpServer};
 use lock_runtime::LockManager;
 use proto::payments_server::{Payments, PaymentsServer};
 use proto::{PayReply, PayRequest};
-use tonic::{Request, Response, Status, transport::Server};
+use tonic::transport::server::{Router, Server};
+use tonic::{Request, Response, Status};
 
 struct Unreachable;
 
@@ -18,6 +21,13 @@ impl Payments for Unreachable {
     async fn pay(&self, _: Request<PayRequest>) -> Result<Response<PayReply>, Status> {
         Err(Status::internal("the server must not start"))
     }
+}
+
+async fn run(locks: LockManager, address: SocketAddr, router: Router) -> anyhow::Result<()> {
+    locks
+        .serve(|stop| router.serve_with_shutdown(address, stop))
+        .await?;
+    Ok(())
 }
 
 #[tokio::main]
@@ -30,9 +40,8 @@ async fn main() -> anyhow::Result<()> {
             .serve(|stop| server.shutdown_signal(stop).run())
             .await?;
     } else {
-        let (address, service) = (listener.local_addr()?, PaymentsServer::new(Unreachable));
-        let start = move |stop| Server::builder().serve_with_shutdown(address, service, stop);
-        tokio::spawn(async move { locks.serve(start).await }).await??;
+        let router = Server::builder().add_service(PaymentsServer::new(Unreachable));
+        tokio::spawn(run(locks, listener.local_addr()?, router)).await??;
     }
     Ok(())
 }

@@ -22,14 +22,14 @@ fn page() -> String {
 
 **If half or more of the servers fail**, or the only one does, the table shows the result:
 
-- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](verification.md#how-long-a-call-can-take). `NoQuorum` includes [each server's reason](../reference/errors.md#per-server-errors).
+- `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](../reference/timeouts.md). `NoQuorum` includes [each server's reason](../reference/errors.md#per-server-errors).
 - If a connection is reset, as an idle one often is on serverless platforms, the call reconnects, releases its owner token, and tries once more with a new token. The reconnect has to finish within `node_timeout`.
 - A call also tries once more if its process was paused during the request, for longer than `ttl` or twice `node_timeout`.
 - `Unreachable` and `NotOwner` are errors of `lease.release()`. A guarded function logs them and still returns its result.
 - No call hangs, and no lock is left behind. The process recovers without a restart, as the last column shows.
 
 If a running server **deletes** a lock, the next renewal restores it. Until then, [two functions may run](../guide/guarantees.md#conditions-for-mutual-exclusion).
-*Reported* means that the holder [logs an error and counts a loss](../guide/guarantees.md#when-a-lock-vanishes-from-redis).
+*Reported* means that the holder [logs an error and counts a loss](../reference/redis.md#when-a-lock-vanishes-from-redis).
 
 *Connecting* means that the failure began before the process started. *Waiting* means that another caller holds the lock, and then releases it.
 

@@ -43,7 +43,7 @@ async fn assert_another_prefix_is_an_error(db: &PgPool) {
 #[tokio::test]
 async fn a_transfer_with_another_prefix_is_not_repeated() {
     let (postgres, db) = start().await;
-    let page = include_str!("../../../../docs/recipes/README.md");
+    let page = include_str!("../../../../docs/guide/payments.md");
     postgres.query(block(page, "## Transfer between", "sql"));
     postgres.query("CREATE TABLE accounts AS SELECT generate_series(1, 2) AS id, 100 AS cents");
     let send = |prefix, from, to, cents| {

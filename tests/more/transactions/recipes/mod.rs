@@ -1,4 +1,4 @@
-//! The recipes with a database, as the README, `docs/recipes/README.md` and `docs/guide/transactions.md` print them.
+//! The recipes with a database, as the README, the guide and `docs/recipes` print them.
 
 mod bookings;
 mod calls;
@@ -39,7 +39,7 @@ const BALANCE: &str = "SELECT cents FROM accounts WHERE id = 7";
 async fn account_with_100_cents() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
     let page = include_str!("../../../../docs/guide/payments.md");
-    postgres.query(block(page, "### Set up the database", "sql"));
+    postgres.query(block(page, "## Work in your database", "sql"));
     postgres.query("INSERT INTO accounts VALUES (7, 100)");
     (postgres, db)
 }
@@ -55,7 +55,13 @@ fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
 #[test]
 fn the_pages_print_these_recipes() {
     let readme = include_str!("../../../../README.md");
-    let recipes = include_str!("../../../../docs/recipes/README.md");
+    let recipes = concat!(
+        include_str!("../../../../docs/guide/payments.md"),
+        include_str!("../../../../docs/recipes/fencing.md"),
+        include_str!("../../../../docs/recipes/outbox.md"),
+        include_str!("../../../../docs/recipes/totals.md"),
+        include_str!("../../../../docs/recipes/webhooks.md"),
+    );
     for (page, recipe) in [
         (readme, include_str!("debit.rs")),
         (recipes, include_str!("total.rs")),

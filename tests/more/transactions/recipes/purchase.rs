@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use sqlx::postgres::PgPoolOptions;
 
-async fn open_database(url: &str) -> anyhow::Result<PgPool> {
+async fn open_database(url: &str) -> anyhow::Result<sqlx::PgPool> {
     let db = PgPoolOptions::new()
         .acquire_timeout(Duration::from_secs(3)) // below `wait` and your clients' timeout
         .connect(url)
@@ -63,4 +63,10 @@ impl IntoResponse for AppError {
             }
         }
     }
+}
+
+fn payment_routes(db: PgPool) -> axum::Router {
+    axum::Router::new()
+        .route("/purchase", axum::routing::post(purchase))
+        .with_state(db)
 }

@@ -25,10 +25,7 @@ mod http {
         let open = || open_database(url);
         let db =
             lock_tests::eventually_async(lock_tests::DEADLINE, "the database opens", open).await;
-        let app = axum::Router::new()
-            .route("/purchase", axum::routing::post(purchase))
-            .with_state(db)
-            .layer(Extension(Customer(7)));
+        let app = payment_routes(db).layer(Extension(Customer(7)));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?);
         let server = axum::serve(listener, app);

@@ -11,8 +11,8 @@ include!("subscription.rs");
 
 async fn with_invoice() -> (Postgres, PgPool) {
     let (postgres, db) = start().await;
-    let page = include_str!("../../../../docs/recipes/README.md");
-    postgres.query(block(page, "## Process a webhook", "sql"));
+    let page = include_str!("../../../../docs/recipes/webhooks.md");
+    postgres.query(block(page, "# Process a webhook", "sql"));
     postgres.query("CREATE TABLE invoices AS SELECT 1 AS id, 0 AS paid");
     (postgres, db)
 }
@@ -52,6 +52,39 @@ async fn a_payment_in_several_events_is_credited_once() {
     let error = alone().scope(webhook::other_invoice(db.clone())).await;
     let error = error.unwrap_err().downcast::<LockError>().unwrap();
     assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+}
+
+mod shared_account {
+    use super::{alone, with_invoice};
+    include!("webhook.rs");
+    include!("foreign_event.rs");
+
+    #[tokio::test]
+    async fn only_the_events_of_other_applications_are_ignored() {
+        let (postgres, db) = with_invoice().await;
+        let deliver = |name: &str, invoice: &str| {
+            let event = InvoicePaid {
+                id: format!("{name}:{invoice}"),
+                payment: format!("{name}:{invoice}"),
+                cents: 5,
+                invoice_metadata: [(name.to_owned(), invoice.to_owned())].into(),
+            };
+            alone().scope(handle_event(db.clone(), event))
+        };
+
+        deliver("other_invoice", "1").await.unwrap();
+        deliver("shop_invoice", "x").await.expect_err("not an id");
+        deliver("shop_invoice", "2")
+            .await
+            .expect_err("not committed yet");
+
+        postgres.query("INSERT INTO invoices VALUES (2, 0)");
+        deliver("shop_invoice", "2").await.unwrap();
+        assert_eq!(
+            postgres.query("SELECT paid FROM invoices ORDER BY id"),
+            "0\n5"
+        );
+    }
 }
 
 /// The sender of the events. Its responses with the first state are delayed.

@@ -6,6 +6,7 @@ use lock_runtime::LockManager;
 
 #[sqlx::test]
 async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
+    lock_runtime::transaction::create_table(&db).await?;
     query("INSERT INTO accounts VALUES (7, 100)")
         .execute(&db)
         .await?;

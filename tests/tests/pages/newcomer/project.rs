@@ -37,7 +37,7 @@ fn target() -> PathBuf {
 
 fn run(command: &mut Command) -> String {
     let output = command.output().unwrap();
-    let messages = String::from_utf8_lossy(&output.stderr).into_owned();
+    let messages = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success(), "{command:?}: {messages}");
     messages
 }
@@ -99,9 +99,15 @@ impl Project {
         "lock-runtime".into()
     }
 
+    pub(super) fn write(&self, path: &str, contents: &str) {
+        let path = self.folder.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, contents).unwrap();
+    }
+
     /// Builds this `main.rs`, which must have no warning.
     pub(super) fn build(&self, source: &str) {
-        fs::write(self.folder.path().join("src/main.rs"), source).unwrap();
+        self.write("src/main.rs", source);
         let messages = self.cargo(["build", "--quiet"]);
         assert!(!messages.contains("warning"), "{messages}");
     }
@@ -125,6 +131,8 @@ impl Project {
         cargo.args(arguments).current_dir(&self.folder);
         cargo.env("PATH", path).env("RUSTC", programs.join("rustc"));
         cargo.env("CARGO_TARGET_DIR", target());
+        // It would override the `.env` that names a test's own server.
+        cargo.env_remove("DATABASE_URL");
         run(cargo.env("CARGO_PROFILE_DEV_DEBUG", "false"))
     }
 }

@@ -1,5 +1,7 @@
 //! Each test compiles a project.
 
+mod guide;
+
 use super::project::{Project, Source, block};
 use crate::pages::text::{read, repository};
 use futures_util::future::join_all;
@@ -305,7 +307,8 @@ const TWO_PURCHASES: &str = r#"
 #[tokio::test]
 async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
-    let setup = |language| block("docs/guide/payments.md", "Set up the database", language);
+    let setup = block("docs/guide/transactions.md", "Set up the database", "rust");
+    let tables = block("docs/guide/payments.md", "Work in your database", "sql");
     // The compiler rejects this mistake for an `IdempotencyKey`, so only `request` protects other types.
     let without_braces = replaced(&source, "debit:{customer}:{id}", "debit:{customer}:id");
     let without_braces = replaced(&without_braces, "id: IdempotencyKey", "id: String");
@@ -314,9 +317,9 @@ async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
         (source, "Ok(true)", "0"),
         (without_braces, "Err(422)", "500"),
     ] {
-        project.build(&(source + &setup("rust") + TWO_PURCHASES));
+        project.build(&(source + &setup + TWO_PURCHASES));
         let postgres = Postgres::start();
-        postgres.query(&(setup("sql") + "INSERT INTO accounts VALUES (7, 1000)"));
+        postgres.query(&(tables.clone() + "INSERT INTO accounts VALUES (7, 1000)"));
         for _try in 0..2 {
             let mut command = project.command(Some("memory()"));
             command.env("DATABASE_URL", postgres.url());

@@ -1,8 +1,11 @@
-//! The recipes that wait, as `docs/recipes/README.md` prints them. Only the empty function at their end is replaced.
+//! The recipes that wait, as `docs/recipes` prints them. Only the empty function at their end is replaced.
 
 #[test]
 fn the_page_prints_these_recipes() {
-    let page = include_str!("../../../../docs/recipes/README.md");
+    let page = concat!(
+        include_str!("../../../../docs/recipes/blocking-work.md"),
+        include_str!("../../../../docs/recipes/schema-migrations.md")
+    );
     for recipe in [include_str!("migration.rs"), include_str!("blocking.rs")] {
         assert!(page.contains(recipe), "{recipe}");
     }

@@ -1,19 +1,24 @@
-//! The guide's code for a consumer, two servers and a slow startup.
+//! The guide's code for a consumer, two servers, a cancellation token and a slow startup.
 
 use super::HOUR;
 use super::serve::{SECOND, raise};
 use libc::SIGTERM;
-use lock_runtime::{LockError, LockManager, StopSignal, distributed_lock, stop_signal};
+use lock_runtime::{
+    LockError, LockManager, ShutdownReport, StopSignal, distributed_lock, stop_signal,
+};
 use lock_tests::{DEADLINE, Disk, Fleet, eventually};
 use std::collections::VecDeque;
+use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 include!("consumer.rs");
 include!("startup.rs");
+include!("token.rs");
 include!("two_servers.rs");
 
 /// A broker that delivers each message once per connection, and keeps it until it is acknowledged.
@@ -146,5 +151,24 @@ async fn a_signal_during_or_after_a_slow_startup_cuts_off_no_job() {
         timeout(HOUR, service).await.unwrap().unwrap().unwrap();
         let stats = locks.stats();
         assert_eq!((stats.acquired > 0, stats.stopped), (has_run, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_cancels_the_token_and_the_token_stops_the_servers() {
+    for by_signal in [false, true] {
+        let (locks, token) = (LockManager::in_memory(), CancellationToken::new());
+        let service = spawn_service(&locks, &Queue::default()).await;
+        let mut link = Box::pin(link_token(&locks, token.clone()));
+        timeout(10 * SECOND, &mut link).await.unwrap_err();
+
+        if by_signal {
+            raise(SIGTERM);
+        } else {
+            token.cancel();
+        }
+        timeout(HOUR, link).await.unwrap().unwrap();
+        timeout(HOUR, service).await.unwrap().unwrap().unwrap();
+        assert!(token.is_cancelled());
     }
 }
