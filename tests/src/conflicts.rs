@@ -1,8 +1,8 @@
-//! Parses the table "Which arguments go together" in `docs/attribute.md`, for the tests of the attribute, the runtime
+//! Parses the table "Which arguments go together" in `lock-runtime/src/attribute.md`, for the tests of the attribute, the runtime
 //! and `lockctl`.
 
-/// The contents of `docs/attribute.md`.
-pub const PAGE: &str = include_str!("../../docs/attribute.md");
+/// The contents of `lock-runtime/src/attribute.md`.
+pub const PAGE: &str = include_str!("../../lock-runtime/src/attribute.md");
 
 /// The settings whose combinations are also tested through the builder API or `lockctl`.
 pub const SETTINGS: [&str; 14] = [

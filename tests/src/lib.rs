@@ -48,13 +48,15 @@ pub use server::{Disk, RedisServer};
 pub use wait::{DEADLINE, eventually, eventually_async, eventually_blocking, stays};
 pub use wall_clock::WallClock;
 
-/// Runs the code on these pages as doctests. The code in `docs/attribute.md` is tested in `lock-runtime`.
+/// Runs the code on these pages as doctests.
 #[cfg(doctest)]
 mod pages {
     #[doc = include_str!("../../README.md")]
     struct Readme;
     #[doc = include_str!("../../lock-runtime/README.md")]
     struct PackageReadme;
+    #[doc = include_str!("../../lock-runtime/src/attribute.md")]
+    struct Attribute;
     #[doc = include_str!("../../docs/guide/jobs.md")]
     struct Jobs;
     #[doc = include_str!("../../docs/guide/deployment.md")]

@@ -1,4 +1,4 @@
-//! The calls by hand refuse the pairs of settings that the table in `docs/attribute.md` lists.
+//! The calls by hand refuse the pairs of settings that the table in `lock-runtime/src/attribute.md` lists.
 
 use lock_runtime::transaction::create_table;
 use lock_runtime::{LockError, LockManager};

@@ -68,7 +68,7 @@ static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
 
 const COUNT: usize = Choice::Later as usize + 1;
 
-/// The combinations of kind, store and setting that `docs/attribute.md` accepts.
+/// The combinations of kind, store and setting that `lock-runtime/src/attribute.md` accepts.
 static ACCEPTED: LazyLock<HashSet<[usize; 3]>> = LazyLock::new(|| {
     let all = |choice: Choice| 0..CHOICES[choice as usize].1.len();
     let mut accepted = HashSet::new();

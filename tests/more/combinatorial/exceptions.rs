@@ -67,7 +67,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        stated: ("docs/attribute.md", "Retention"),
+        stated: ("lock-runtime/src/attribute.md", "Retention"),
         rules: &[RunsAgain],
         applies: |story| {
             let case = story.case;

@@ -1,4 +1,4 @@
-//! One spawned function for each pair of arguments that `docs/attribute.md` accepts.
+//! One spawned function for each pair of arguments that `lock-runtime/src/attribute.md` accepts.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! The Rust code in Markdown files is formatted.
 
-use super::text::{files, pages, read, repository};
+use super::text::{pages, read, repository};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,7 +8,7 @@ use std::process::Command;
 /// Returns each block with its page.
 fn rust_blocks() -> Vec<(PathBuf, String)> {
     let mut blocks = Vec::new();
-    for page in [pages(), files(&repository().join("lock-runtime"), "md")].concat() {
+    for page in [pages(), vec![repository().join("lock-runtime/README.md")]].concat() {
         for rest in read(&page).split("```rust").skip(1) {
             let (_options, rest) = rest.split_once('\n').unwrap();
             blocks.push((page.clone(), rest.split_once("```").unwrap().0.to_owned()));

@@ -68,8 +68,7 @@ fn the_rust_of_each_page_is_compiled() {
     let mut count = 0;
     for page in pages() {
         let name = page.strip_prefix(repository()).unwrap().to_str().unwrap();
-        let is_doctest = name == "docs/attribute.md"
-            || doctests.contains(&format!(r#"include_str!("../../{name}")"#));
+        let is_doctest = doctests.contains(&format!(r#"include_str!("../../{name}")"#));
         let sources = EXCERPTS.iter().filter(|(page, _)| *page == name);
         let sources = sources.flat_map(|(_, files)| *files);
         let sources: String = sources.map(|it| file(it) + "\n").collect();

@@ -11,18 +11,30 @@ pub(super) fn read(path: &Path) -> String {
     read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Returns the files with this extension, including those in subfolders.
-pub(super) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+/// Returns the files in this folder and its subfolders, except for those of builds, git and editors.
+fn all_files(folder: &Path) -> Vec<PathBuf> {
     let entries = read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut found = Vec::new();
-    for path in entries.map(|entry| entry.expect("the folder is readable").path()) {
-        if path.is_dir() {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|it| it == extension) {
-            found.push(path);
+    for entry in entries.map(|entry| entry.expect("the folder is readable")) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_ours = !name.starts_with('.') || [".ci", ".config", ".github"].contains(&&*name);
+        if !is_ours || name == "target" {
+            continue;
+        }
+        if entry.path().is_dir() {
+            found.extend(all_files(&entry.path()));
+        } else {
+            found.push(entry.path());
         }
     }
     found
+}
+
+/// Returns the files with this extension, including those in subfolders.
+pub(super) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut files = all_files(folder);
+    files.retain(|path| path.extension().is_some_and(|it| it == extension));
+    files
 }
 
 pub(super) fn pages() -> Vec<PathBuf> {
@@ -33,7 +45,7 @@ pub(super) fn pages() -> Vec<PathBuf> {
         "SECURITY.md",
     ];
     let mut pages: Vec<_> = in_root.map(|page| repository().join(page)).into();
-    for folder in ["docs", "deploy", "examples"] {
+    for folder in ["docs", "deploy", "examples", "lock-runtime/src"] {
         pages.extend(files(&repository().join(folder), "md"));
     }
     pages
@@ -66,6 +78,21 @@ pub(crate) fn anchor(heading: &str) -> String {
     kept.collect()
 }
 
+/// Checks a `link` in the file `source`, whose path is relative to `folder`.
+fn assert_exists(source: &Path, folder: &Path, link: &str) {
+    let (path, section) = link.split_once('#').unwrap_or((link, ""));
+    let target = match path {
+        "" => source.to_owned(),
+        path => folder.join(path),
+    };
+    let source = source.display();
+    assert!(target.exists(), "{source}: no such file: {link}");
+    if !section.is_empty() {
+        let exists = headings(&prose(&target)).any(|heading| anchor(heading) == section);
+        assert!(exists, "{source}: no such section: {link}");
+    }
+}
+
 #[test]
 fn every_link_has_a_target() {
     let mut count = 0;
@@ -77,21 +104,28 @@ fn every_link_has_a_target() {
                 continue;
             }
             count += 1;
-            let (path, section) = link.split_once('#').unwrap_or((link, ""));
-            let target = match path {
-                "" => page.clone(),
-                path => page.parent().expect("a folder").join(path),
-            };
-            let page = page.display();
-            assert!(target.exists(), "{page}: no such file: {link}");
-            if !section.is_empty() {
-                let target = self::prose(&target);
-                let exists = headings(&target).any(|heading| anchor(heading) == section);
-                assert!(exists, "{page}: no such section: {link}");
-            }
+            assert_exists(&page, page.parent().expect("a folder"), link);
         }
     }
     assert!(count > 60, "only {count} links were found");
+}
+
+#[test]
+fn every_page_that_a_message_comment_or_script_names_exists() {
+    let is_in_path = |it: char| it.is_alphanumeric() || "/._-#".contains(it);
+    let mut count = 0;
+    for file in all_files(&repository()) {
+        let text = read_to_string(&file).unwrap_or_default();
+        for word in text.split(|it| !is_in_path(it)) {
+            let path = word.trim_start_matches(['.', '/']).trim_end_matches('.');
+            let is_page = path.starts_with("deploy/") && path.contains(".md");
+            if is_page || path.starts_with("docs/") {
+                count += 1;
+                assert_exists(&file, &repository(), path);
+            }
+        }
+    }
+    assert!(count > 150, "only {count} paths were found");
 }
 
 /// A package does not contain the files that a relative link would name.
@@ -102,14 +136,6 @@ fn the_readme_of_a_package_has_no_relative_link() {
         let mut links = prose.split("](").skip(1);
         assert!(links.all(|link| link.starts_with("https://")), "{package}");
     }
-}
-
-/// A package cannot include a file outside its folder, and some checkouts have no symlinks.
-#[test]
-fn the_api_reference_has_a_copy_of_the_attribute_page() {
-    let (page, copy) = ("docs/attribute.md", "lock-runtime/src/attribute.md");
-    let is_current = read(&repository().join(page)) == read(&repository().join(copy));
-    assert!(is_current, "{copy} is out of date: run `cp {page} {copy}`");
 }
 
 /// Returns the source code. Strings that continue on the next line are joined.

@@ -1,4 +1,4 @@
-//! Checks that `docs/attribute.md` matches the arguments and combinations that the macro accepts.
+//! Checks that `lock-runtime/src/attribute.md` matches the arguments and combinations that the macro accepts.
 
 #[path = "../../../../tests/src/conflicts.rs"]
 #[expect(unreachable_pub, dead_code, reason = "other crates use this file too")]
