@@ -157,10 +157,11 @@ fn sources() -> String {
 fn every_documented_message_exists() {
     let page = prose(&repository().join("docs/reference/errors.md"));
     let sources = sources().replace('`', "");
-    let headings = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("### "))
-        .map(|heading| heading.replace('`', ""));
+    // A heading is either a variant, whose messages are quoted below it, or a message.
+    let headings = page.lines().filter_map(|line| line.strip_prefix("### "));
+    let headings = headings.filter_map(|heading| heading.rsplit("::").next());
+    let quotations = page.lines().filter_map(|line| line.strip_prefix("> "));
+    let messages = headings.chain(quotations).map(|text| text.replace('`', ""));
     // In this section, the first column of each table has messages.
     let (_, tables) = page
         .split_once("## Per-server errors")
@@ -182,7 +183,7 @@ fn every_documented_message_exists() {
         "future cannot be sent between threads safely",
     ];
     let mut count = 0;
-    for message in headings
+    for message in messages
         .chain(quoted)
         .filter(|it| !from_rustc.contains(&&**it))
     {
