@@ -1,6 +1,7 @@
 //! Compares this library with other libraries. `docs/design/benchmarks.md` shows the results.
 //!
 //! Run it with `scripts/bench`. Each benchmark has a number: `scripts/bench --rows 4,6` runs two of them.
+//! The script also has names for groups of them.
 //!
 //! In most rows, the contenders take turns, and each figure is the median of all rounds. An error of another library never stops the
 //! run.

@@ -1,5 +1,6 @@
 //! The documentation: its links, its code, and what a newcomer does with it.
 
+mod benchmarks;
 mod formatting;
 mod migrating;
 mod newcomer;
