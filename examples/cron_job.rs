@@ -1,6 +1,13 @@
 //! A cron job that runs on one replica each time it is due.
 //!
 //! Run it with `cargo run --example cron_job`.
+//! To copy it into a new project, set `REPOSITORY` to this repository's git URL, and add these crates:
+//!
+//! ```sh
+//! cargo add lock-runtime --git "$REPOSITORY" --features cron,signal
+//! cargo add tokio --features macros,rt-multi-thread,time
+//! cargo add tracing-subscriber
+//! ```
 
 use std::{env, error::Error, time::Duration};
 

@@ -1,6 +1,14 @@
 //! A payment that takes effect once, although its client retries it. See `docs/guide/payments.md`.
 //!
 //! Run it with `cargo run --example debit --features sqlite`.
+//! To copy it into a new project, set `REPOSITORY` to this repository's git URL, and add these crates:
+//!
+//! ```sh
+//! cargo add lock-runtime --git "$REPOSITORY" --features remember,sqlx-08
+//! cargo add tokio --features macros,rt-multi-thread,time
+//! cargo add sqlx@0.8 --no-default-features --features runtime-tokio,sqlite
+//! cargo add anyhow tracing-subscriber
+//! ```
 
 use std::{env, time::Duration};
 

@@ -1,6 +1,18 @@
 //! A flash sale with axum. Clients get 429 if a product's lock is busy, and 503 if Redis is down.
 //!
 //! Run it with `cargo run --example flash_sale --features metrics`.
+//! It listens on `127.0.0.1:8080`, or on the address in `LISTEN`.
+//!
+//! To copy it into a new project, set `REPOSITORY` to this repository's git URL, and add these crates:
+//!
+//! ```sh
+//! cargo add lock-runtime --git "$REPOSITORY" --features axum,metrics-025,signal
+//! cargo add tokio --features macros,rt-multi-thread,time
+//! cargo add axum@0.8 metrics@0.25 tracing-subscriber
+//! cargo add metrics-exporter-prometheus@0.19 --no-default-features
+//! ```
+//!
+//! The two metrics crates need matching versions, or `/metrics` stays empty. See `docs/operations/telemetry.md`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::{env, error::Error, time::Duration};

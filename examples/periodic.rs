@@ -1,6 +1,13 @@
 //! A job that runs once in each period, on one replica.
 //!
 //! Run it with `cargo run --example periodic`.
+//! To copy it into a new project, set `REPOSITORY` to this repository's git URL, and add these crates:
+//!
+//! ```sh
+//! cargo add lock-runtime --git "$REPOSITORY" --features signal
+//! cargo add tokio --features macros,rt-multi-thread,time
+//! cargo add tracing-subscriber
+//! ```
 
 use std::{env, error::Error, time::Duration};
 

@@ -1,6 +1,12 @@
 //! Allows only one call of a function at a time for each order, however many replicas are running.
 //!
-//! Run it with `cargo run --example quickstart`. To copy it, see `examples/README.md`.
+//! Run it with `cargo run --example quickstart`.
+//! To copy it into a new project, set `REPOSITORY` to this repository's git URL, and add these crates:
+//!
+//! ```sh
+//! cargo add lock-runtime --git "$REPOSITORY"
+//! cargo add tokio --features macros,rt-multi-thread,time
+//! ```
 
 use std::{env, error::Error, time::Duration};
 

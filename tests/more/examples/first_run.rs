@@ -6,12 +6,15 @@ use lock_tests::http::ask;
 use lock_tests::processes::{Peer, example};
 
 /// Each example, and a part of the line that shows that it has done its work.
-const EXAMPLES: [(&str, &str); 6] = [
+const EXAMPLES: [(&str, &str); 9] = [
     ("quickstart", "order 2 is updated"),
     ("flash_sale", "curl"),
     ("periodic", "sends the report"),
     ("cron_job", "sends the reminders"),
     ("debit", "another purchase"),
+    ("leader", "B takes over"),
+    ("semaphore", "export 8"),
+    ("fencing", "first holder"),
     ("cron", " ran"),
 ];
 
@@ -34,7 +37,7 @@ async fn run(name: &str, done: &str, nodes: Option<String>) -> (String, String) 
             assert_eq!(ask(address, route, "").await.status, 200);
         }
     }
-    if !["quickstart", "debit"].contains(&name) {
+    if !["quickstart", "debit", "leader", "semaphore", "fencing"].contains(&name) {
         process.terminate();
     }
     let (status, rest) = process.finish().await;
@@ -75,4 +78,38 @@ async fn the_debit_is_not_repeated_by_its_retry() {
         "another purchase: paid=false, balance=400",
     ];
     assert!(output.lines().eq(expected), "{output}");
+}
+
+#[tokio::test]
+async fn the_standby_takes_over_only_after_the_leader_has_stopped() {
+    let (output, _) = run("leader", "B takes over", None).await;
+    let steps = output
+        .lines()
+        .filter_map(|line| line.strip_prefix("replica "));
+    let expected = ["A takes over", "A shuts down", "B takes over"];
+    assert!(steps.eq(expected), "{output}");
+}
+
+#[tokio::test]
+async fn the_semaphore_runs_all_exports_but_at_most_three_at_once() {
+    let (output, _) = run("semaphore", "export 8", None).await;
+    let is_within_limit = |line: &&str| (1..=3).any(|it| line.ends_with(&format!(" {it} running")));
+    assert_eq!(
+        output.lines().filter(is_within_limit).count(),
+        8,
+        "{output}"
+    );
+}
+
+#[tokio::test]
+async fn the_fencing_token_rejects_only_the_late_write() {
+    let (output, _) = run("fencing", "first holder", None).await;
+    assert!(
+        output.contains("second holder's write is accepted"),
+        "{output}"
+    );
+    assert!(
+        output.contains("first holder's write is rejected"),
+        "{output}"
+    );
 }

@@ -22,10 +22,24 @@ fn readme(name: &'static str, heading: &str) -> (Project, String) {
     )
 }
 
-fn example(name: &'static str, heading: &str) -> Project {
-    let project = Project::new(name, &block("examples/README.md", heading, "sh"));
-    project.build(&read(&repository().join(format!("examples/{name}.rs"))));
+/// Builds an example with the `cargo add` lines in its header.
+fn example(name: &'static str) -> Project {
+    let source = read(&repository().join(format!("examples/{name}.rs")));
+    let header = source.lines().filter_map(|line| line.strip_prefix("//! "));
+    let lines: Vec<_> = header
+        .filter(|line| line.starts_with("cargo add"))
+        .collect();
+
+    let project = Project::new(name, &lines.join("\n"));
+    project.build(&source);
     project
+}
+
+#[test]
+fn the_short_examples_build_with_the_crates_in_their_headers() {
+    for name in ["quickstart", "cron_job", "leader", "semaphore", "fencing"] {
+        example(name);
+    }
 }
 
 /// Skips other lines. It fails if the process prints nothing for too long.
@@ -221,7 +235,7 @@ async fn the_job_and_the_periodic_example_run() {
     // This makes the job due at any time of day.
     let source = replaced(&source, "max_hold =", r#"catch_up = "25h", max_hold ="#);
     assert_job_prints_errors(&project, &source).await;
-    assert_periodic_job_repeats(&example("periodic", "A job")).await;
+    assert_periodic_job_repeats(&example("periodic")).await;
 }
 
 async fn assert_job_prints_errors(project: &Project, source: &str) {
@@ -363,7 +377,7 @@ async fn flash_sale(project: &Project, nodes: Option<&str>) -> (Peer, String) {
 
 #[tokio::test]
 async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
-    let project = example("flash_sale", "A flash sale");
+    let project = example("flash_sale");
     let (_service, address) = flash_sale(&project, None).await;
     let until_page_has = async |line: &str| {
         eventually_async(DEADLINE, line, || async {
