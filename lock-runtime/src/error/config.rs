@@ -51,6 +51,24 @@ pub enum ConfigError {
     OutOfRange(String),
 
     /// An environment variable is invalid.
+    ///
+    /// Env files and templates can leave stray text in a value. A prefix is rejected rather than cleaned up, because
+    /// changing it would change every key.
+    ///
+    /// | The value has | `LOCK_PREFIX` | Other variables |
+    /// |---|---|---|
+    /// | No characters | no prefix | treated as unset |
+    /// | Surrounding quotes, spaces, a line ending or a byte order mark | rejected | trimmed |
+    /// | A comment: `shop: # all`, `shop:#all` | rejected | rejected |
+    /// | A placeholder: `${APP}`, `$APP`, `$(APP)`, `%APP%`, `{{ app }}`, `<app>` | rejected | rejected |
+    /// | A backslash, an invisible character, or part of another assignment | rejected | rejected |
+    /// | Only `:`, `null` or `undefined`, left by a missing template value | rejected | rejected |
+    ///
+    /// Any Unicode quotation mark counts as a quote, as in `«shop:»`. A prefix may contain a lone one, as in `bob's:`,
+    /// and letters from any script.
+    ///
+    /// For the last four rows, `LOCK_HOLDER` only logs a warning, unless it contains a control character. Such text is
+    /// also allowed in a URL's password and paths, where `${…}`, `$(…)` and `{{…}}` log a warning.
     #[error("invalid {name}: {reason}")]
     #[non_exhaustive]
     Variable {
