@@ -34,8 +34,8 @@ async fn the_marks_of_the_documented_upgrade_are_never_given_up() {
         r#"INSERT INTO bookings VALUES ('{}', 3, 500, '{{"charge":7}}')"#,
         id("3:booked")
     ));
-    postgres.query(&sql_after(PAGE, "## From 0.1.1\n").replace("shop:", ""));
-    postgres.query(sql_after(PAGE, "## From 0.1.2"));
+    postgres.query(&sql_after(PAGE, "### The card recipes of 0.1.1\n").replace("shop:", ""));
+    postgres.query(sql_after(PAGE, "### The card recipes of 0.1.2"));
     let _process = service.start().await;
     assert_eq!(service.status("3:booked", 900).await, Some(422));
     // The second time, each row is old enough to be given up.
@@ -113,7 +113,9 @@ mod together {
         for payment in ["2:old", "3:old"] {
             assert_charged_but_not_booked(&backend, &old, payment).await;
         }
-        backend.postgres.query(sql_after(PAGE, "## From 0.1.2"));
+        backend
+            .postgres
+            .query(sql_after(PAGE, "### The card recipes of 0.1.2"));
         let _new_process = new.start().await;
         for payment in ["2:new", "3:new"] {
             assert_charged_but_not_booked(&backend, &new, payment).await;

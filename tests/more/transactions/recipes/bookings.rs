@@ -11,7 +11,7 @@ const BOOKINGS: &str = "SELECT count(*) FROM bookings";
 async fn upgrade(db: &PgPool) -> sqlx::Result<()> {
     let page = include_str!("../../../../docs/operations/upgrading-recipes.md");
     let mut connection = db.acquire().await?.detach();
-    for statement in block(page, "## From 0.1.8", "sql").lines() {
+    for statement in block(page, "### Store the idempotency key", "sql").lines() {
         if statement.starts_with("CREATE") {
             let timeout = sqlx::query_scalar::<_, String>("SHOW lock_timeout");
             assert_eq!(timeout.fetch_one(&mut connection).await?, "0");
