@@ -14,7 +14,7 @@ use std::{env, error::Error, time::Duration};
 use lock_runtime::{LockError, LockManager, distributed_lock, install};
 use tokio::task::JoinSet;
 
-/// Only for the output. The limit itself is in Redis.
+/// Only for the output. The lock enforces the limit.
 static RUNNING: AtomicU32 = AtomicU32::new(0);
 
 #[distributed_lock(key = "exports", ttl = "8s", wait = "1m", permits = 3)]

@@ -72,7 +72,7 @@ async fn debit(tx: &mut PgConnection, read: &str, account: i64, id: i64) -> Resu
     Ok(cents - 1)
 }
 
-/// The debit of `docs/reference/stored-results.md`. Its `UPDATE` checks the balance, so it is correct without a lock on the account.
+/// The debit of `docs/guide/payments.md`. Its `UPDATE` checks the balance, so it is correct without a lock on the account.
 async fn checked_debit(tx: &mut PgConnection, account: i64, id: i64) -> Result<i64, Error> {
     let open = sqlx::query("INSERT INTO accounts VALUES ($1) ON CONFLICT DO NOTHING");
     open.bind(account).execute(&mut *tx).await?;

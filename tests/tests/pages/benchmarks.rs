@@ -26,7 +26,9 @@ fn names_select_their_rows_and_numbers_keep_working() {
         let output = bench(arguments);
         assert!(output.stdout.ends_with(end.as_bytes()), "{output:?}");
     }
-    assert_eq!(bench("sale typo").status.code(), Some(2));
+    for mistake in ["sale typo", "--degraded", "--rows 4 sale"] {
+        assert_eq!(bench(mistake).status.code(), Some(2), "{mistake}");
+    }
 }
 
 #[test]

@@ -18,7 +18,8 @@ fn all_files(folder: &Path) -> Vec<PathBuf> {
     for entry in entries.map(|entry| entry.expect("the folder is readable")) {
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_ours = !name.starts_with('.') || [".ci", ".config", ".github"].contains(&&*name);
-        if !is_ours || name == "target" {
+        let is_leftover = [".log", ".orig", "~"].iter().any(|end| name.ends_with(end));
+        if !is_ours || is_leftover || name == "target" {
             continue;
         }
         if entry.path().is_dir() {

@@ -1,4 +1,4 @@
-//! The debit of `docs/reference/stored-results.md` on one account, with the attribute and in plain SQL.
+//! The debit of `docs/guide/payments.md` on one account, with the attribute and in plain SQL.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};

@@ -30,7 +30,7 @@ async fn assert_main_finishes_its_job(project: &Project, postgres: &Postgres) {
         r#""0 3 * * *""#,
         r#""0 3 29 2 *", catch_up = "3000d""#,
     );
-    project.build(&replaced(&source, "from_secs(3)", "from_secs(60)"));
+    project.build(&replaced(&source, "from_secs(3)", "from_secs(15)"));
     let start = |nodes: &str| {
         let mut command = project.command(Some(nodes));
         command.env("DATABASE_URL", postgres.url());
