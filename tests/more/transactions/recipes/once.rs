@@ -80,7 +80,7 @@ async fn refused_transfers_and_opposite_directions_keep_the_sum() {
     let (postgres, db) = shop().await;
     let send = |id, from, to, cents| alone().scope(transfer::send(db.clone(), id, from, to, cents));
     assert!(!send("too much", 1, 2, 101).await.unwrap());
-    send("unknown receiver", 1, 3, 5).await.unwrap_err();
+    assert!(!send("unknown receiver", 1, 3, 5).await.unwrap());
     assert!(send("to itself", 1, 1, 5).await.unwrap());
     let other = send("to itself", 1, 2, 5).await.unwrap_err().downcast();
     assert!(matches!(other, Ok(LockError::Conflict { .. })), "{other:?}");

@@ -1,6 +1,6 @@
 use lock_runtime::{IdempotencyKey, distributed_lock};
 
-/// Returns `false` if the balance is too low. That is stored too, so a retry gets the same answer.
+/// Returns `false` if the balance is too low or the recipient does not exist.
 #[distributed_lock(
     keys = ["account:{from}", "account:{to}"],
     idempotency_key = "transfer:{from}:{id}",
@@ -25,6 +25,14 @@ async fn transfer(
         .bind(id.as_str())
         .execute(&mut *tx)
         .await?;
+
+    let recipient = sqlx::query("SELECT FROM accounts WHERE id = $1")
+        .bind(to)
+        .fetch_optional(&mut *tx)
+        .await?;
+    if recipient.is_none() {
+        return Ok(false);
+    }
 
     let debit = sqlx::query("UPDATE accounts SET cents = cents - $1 WHERE id = $2 AND cents >= $1")
         .bind(i64::from(cents))

@@ -21,7 +21,15 @@ async fn the_guides_service_runs_and_its_tests_pass() {
     assert_tests_pass(&project, &postgres);
 }
 
+/// Deleting this cart waits for an advisory lock, so the test decides when the job ends.
+const OLD_CART: &str = "
+    INSERT INTO carts VALUES (now());
+    CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN OLD; END';
+    CREATE TRIGGER gate BEFORE DELETE ON carts FOR EACH ROW EXECUTE FUNCTION gate();";
+
 async fn assert_main_finishes_its_job(project: &Project, postgres: &Postgres) {
+    let table = block(DEPLOYMENT, "Write `main`", "sql");
+    project.write("migrations/1_carts.sql", &(table + OLD_CART));
     let source = on_a_free_port(&block(DEPLOYMENT, "Write `main`", "rust"));
     let source = replaced(&source, "0.0.0.0", "127.0.0.1");
     // The job is due at any time, and a busy machine does not exceed the pool's timeout.
@@ -37,10 +45,9 @@ async fn assert_main_finishes_its_job(project: &Project, postgres: &Postgres) {
         Peer::start(command)
     };
 
-    postgres.query("CREATE TABLE carts AS SELECT now() AS expires");
     let mut gate = Peer::start(postgres.client());
-    gate.write_line("BEGIN; LOCK carts;");
-    line_with(&mut gate, "LOCK TABLE").await;
+    gate.write_line("BEGIN; SELECT pg_advisory_xact_lock(7), 'closed';");
+    line_with(&mut gate, "closed").await;
 
     let fleet = Fleet::start(1);
     let mut service = start(&fleet.lock_nodes());
@@ -132,7 +139,7 @@ fn assert_tests_pass(project: &Project, postgres: &Postgres) {
     let modules = modules.map(|(name, code)| format!("mod {name} {{ {code} }}"));
 
     project.write("src/main.rs", &modules.concat());
-    project.write("migrations/1_entries.sql", &withdraw("sql"));
+    project.write("migrations/2_entries.sql", &withdraw("sql"));
     project.write(".env", &format!("DATABASE_URL={}", postgres.url()));
     let output = project.cargo(["test", "--quiet"]);
     assert!(output.contains("ok. 6 passed"), "{output}");
