@@ -59,8 +59,6 @@ mod pages {
     struct Attribute;
     #[doc = include_str!("../../docs/guide/jobs.md")]
     struct Jobs;
-    #[doc = include_str!("../../docs/guide/deployment.md")]
-    struct Deployment;
     #[doc = include_str!("../../docs/recipes/billing.md")]
     struct Billing;
     #[doc = include_str!("../../docs/recipes/jobs.md")]

@@ -1,6 +1,6 @@
 //! The code of the documentation is compiled, and the table in the README names the arguments of its recipes.
 
-use super::text::{anchor, files, pages, read, repository};
+use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
 const EXCERPTS: [(&str, &[&str]); 8] = [
@@ -71,7 +71,9 @@ fn the_rust_of_each_page_is_compiled() {
         let is_doctest = doctests.contains(&format!(r#"include_str!("../../{name}")"#));
         let sources = EXCERPTS.iter().filter(|(page, _)| *page == name);
         let sources = sources.flat_map(|(_, files)| *files);
-        let sources: String = sources.map(|it| file(it) + "\n").collect();
+        let mut sources: String = sources.map(|it| file(it) + "\n").collect();
+        // `newcomer` builds this block in a project, because it needs a folder of migrations.
+        sources += &block("docs/guide/deployment.md", "Write `main`", "rust");
         for block in read(&page).split("```").skip(1).step_by(2) {
             let (language, code) = block.split_once('\n').unwrap();
             assert!(!language.is_empty(), "{name}: no language: {code}");

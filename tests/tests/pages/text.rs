@@ -52,6 +52,15 @@ pub(super) fn pages() -> Vec<PathBuf> {
     pages
 }
 
+/// The first block of this language after the heading.
+pub(super) fn block(page: &str, heading: &str, language: &str) -> String {
+    let page = read(&repository().join(page));
+    let (_, rest) = page.split_once(&format!("# {heading}\n")).unwrap();
+    let (_, rest) = rest.split_once(&format!("```{language}")).unwrap();
+    let (_, code) = rest.split_once('\n').unwrap();
+    code.split_once("```").unwrap().0.to_owned()
+}
+
 /// A page without its blocks of code.
 fn prose(page: &Path) -> String {
     let text = read(page);

@@ -1,19 +1,10 @@
 //! A new Cargo project outside of the workspace, on the newest Rust. All of them share one target directory.
 
-use crate::pages::text::{read, repository};
+use crate::pages::text::repository;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
-
-/// The first block of this language after the heading.
-pub(super) fn block(page: &str, heading: &str, language: &str) -> String {
-    let page = read(&repository().join(page));
-    let (_, rest) = page.split_once(&format!("# {heading}\n")).unwrap();
-    let (_, rest) = rest.split_once(&format!("```{language}")).unwrap();
-    let (_, code) = rest.split_once('\n').unwrap();
-    code.split_once("```").unwrap().0.to_owned()
-}
 
 /// Where a project gets the library from.
 #[derive(Clone, Copy)]

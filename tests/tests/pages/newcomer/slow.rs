@@ -2,8 +2,8 @@
 
 mod guide;
 
-use super::project::{Project, Source, block};
-use crate::pages::text::{read, repository};
+use super::project::{Project, Source};
+use crate::pages::text::{block, read, repository};
 use futures_util::future::join_all;
 use lock_tests::http::{ask, send, send_half_a_request};
 use lock_tests::processes::{Peer, stops};
@@ -11,7 +11,7 @@ use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually_a
 
 /// The `cargo add` lines for a section of the README. Those of the first program come first.
 fn readme_lines(heading: &str) -> String {
-    block("README.md", "lock-runtime", "sh") + &block("README.md", heading, "sh")
+    block("README.md", "Install", "sh") + &block("README.md", heading, "sh")
 }
 
 /// The project for a section of the README, and the code of that section.
@@ -76,7 +76,7 @@ fn replaced(source: &str, old: &str, new: &str) -> String {
 }
 
 async fn excludes_a_second_process(source: Source, name: &'static str) -> Project {
-    let project = Project::from(source, name, &block("README.md", "lock-runtime", "sh"));
+    let project = Project::from(source, name, &block("README.md", "Install", "sh"));
     let comment = "// No other replica is updating this order right now.";
     project.build(&replaced(
         &block("README.md", "lock-runtime", "rust"),
@@ -195,7 +195,7 @@ async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
 
 /// A service that uses rustls itself, before or after the library has connected to a Redis behind TLS.
 async fn works_in_a_host_with(feature: &str, name: &'static str, rustls: &str) {
-    let lines = block("README.md", "lock-runtime", "sh")
+    let lines = block("README.md", "Install", "sh")
         + &format!("cargo add lock-runtime --git \"$REPOSITORY\" --features {feature}\n")
         + &format!("cargo add rustls@0.23 {rustls}");
     let project = Project::new(name, &lines);
