@@ -24,6 +24,8 @@ struct Group {
     is_stopping: bool,
     /// The failure that has stopped the group, if that was the cause.
     failure: Option<Failure>,
+    /// The member whose server has caused `failure`.
+    failed: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,7 @@ impl Member {
                 return false;
             }
             group.is_stopping = true;
+            group.failed = failure.as_ref().map(|_| self.id);
             group.failure = failure;
             true
         })
@@ -123,6 +126,15 @@ impl Member {
         };
         // This cannot fail, because `self` keeps the channel open.
         let _ = self.group.subscribe().wait_for(is_over).await;
+    }
+
+    /// If another member's failure has stopped the group, waits until that member has left.
+    pub(crate) async fn wait_for_failed(&self) {
+        let has_left = |group: &Group| {
+            let other = group.failed.filter(|id| *id != self.id);
+            other.is_none_or(|id| !group.servers.contains_key(&id))
+        };
+        let _ = self.group.subscribe().wait_for(has_left).await;
     }
 }
 

@@ -133,3 +133,22 @@ async fn a_credential_provider_logs_its_sources() {
     .await;
     assert!(logs::captured().contains(CHAIN), "{}", logs::captured());
 }
+
+#[tokio::test]
+async fn a_credential_provider_is_logged_without_its_lock_key() {
+    logs::capture();
+    let server = RedisServer::start();
+    let node = NodeSpec::from(format!("redis://{}", server.name())).credentials(|| async {
+        let refresh = LockManager::unavailable().lock("token:secret");
+        Err(refresh.acquire().await.unwrap_err().into())
+    });
+    let _locks = patient_builder().node(node).build().unwrap();
+    eventually(DEADLINE, "the failure is logged", || {
+        logs::captured().contains("the provider failed")
+    })
+    .await;
+
+    let log = logs::captured();
+    let mut lines = log.lines().filter(|line| !line.starts_with("DEBUG"));
+    assert!(lines.all(|line| !line.contains("secret")), "{log}");
+}

@@ -181,3 +181,62 @@ async fn a_nested_serve_ends_within_its_limits() {
     timeout(8 * SECOND, outer).await.unwrap().unwrap();
     assert_eq!(lines("WARN"), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_server_is_logged_without_the_lock_key() {
+    let locks = manager();
+    let _held = locks.lock("order:secret").acquire().await.unwrap();
+    let server = locks.serve(async |_| locks.lock("order:secret").acquire().await.map(drop));
+    let error = server.await.unwrap_err();
+    assert!(error.to_string().contains("order:secret"), "{error}");
+
+    let log = logs::captured();
+    let line = log.lines().find(|it| it.contains("server failed")).unwrap();
+    assert!(
+        line.contains("is busy") && !line.contains("secret"),
+        "{line}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_join_returns_the_original_error_or_panic_in_any_order() {
+    #[derive(Debug, thiserror::Error)]
+    #[error("the broker is gone")]
+    struct Gone;
+
+    for (panics, is_first) in [(false, false), (false, true), (true, false), (true, true)] {
+        let locks = manager();
+        let joined = tokio::spawn(async move {
+            let idle = locks.serve(idle);
+            let failing = locks.serve(|_| async move {
+                sleep(SECOND).await;
+                if panics {
+                    std::panic::resume_unwind(Box::new(Gone));
+                }
+                Err(Gone)
+            });
+            if is_first {
+                tokio::try_join!(biased; failing, idle)
+            } else {
+                tokio::try_join!(biased; idle, failing)
+            }
+        });
+        let is_original = match joined.await {
+            Ok(joined) => joined.unwrap_err().downcast::<Gone>().is_ok(),
+            Err(panic) => panic.into_panic().is::<Gone>(),
+        };
+        assert!(is_original, "panics: {panics}, is first: {is_first}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_serve_that_is_no_longer_polled_does_not_block_the_others() {
+    let locks = manager();
+    let mut web = tokio::spawn(locks.serve(endless));
+    timeout(SECOND, &mut web).await.unwrap_err();
+    let mut consumer = locks.serve(failing);
+    timeout(SECOND, &mut consumer).await.unwrap_err();
+
+    let error = timeout(HOUR, web).await.unwrap().unwrap().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::BrokenPipe);
+}

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::Credentials;
+use crate::error::without_keys;
 use crate::node::redis::small_file;
 use crate::util::fmt::with_sources;
 
@@ -39,7 +40,8 @@ impl Source {
         F: Future<Output = Result<Credentials, Box<dyn Error + Send + Sync>>> + 'static,
     {
         let failed = |error: Box<dyn Error + Send + Sync>| {
-            with_sources(format!("the provider failed: {error}"), error.source())
+            let text = with_sources(format!("the provider failed: {error}"), error.source());
+            without_keys(&text, [])
         };
         let call = move || {
             provider()
