@@ -1,15 +1,16 @@
 //! Turns the attribute's arguments into builder calls on the `LockRequest`.
 
-use proc_macro2::{Ident, Span, TokenStream, TokenTree};
+use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::spanned::Spanned;
 
+use super::stacked::Earlier;
 use crate::args::{Args, OnLost, Time, Wait};
 use crate::span::generated_at;
 
 /// Generates the builder calls that configure the request. Each call has the span of its argument's value, so that type
 /// errors point there.
-pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> TokenStream {
+pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier>) -> TokenStream {
     let options = &args.options;
     let mut settings = TokenStream::new();
     let mut set = |method: &str, position: Span, value: TokenStream| {
@@ -97,32 +98,16 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, body: &TokenStream) -> 
             quote_spanned!(generated_at(manager.span())=> &#manager),
         );
     }
-    settings.extend(stacking(body, attribute));
+    settings.extend(earlier.map(|earlier| stacking(earlier, attribute)));
     settings
 }
 
-/// Generates the builder calls for stacked attributes, if an earlier `#[distributed_lock]` has already expanded on this
-/// function. That expansion is recognized by the identifiers it leaves in the body.
-fn stacking(body: &TokenStream, position: Span) -> Option<TokenStream> {
-    let has = |name| body.clone().into_iter().any(|tree| is_name(&tree, name));
-    has("__lock_guard").then(|| {
-        let span = generated_at(position);
-        let has_transaction = contains(body.clone(), "__lock_lent");
-        let is_job = ["cron", "every", "tick", "around_job"].into_iter().any(has);
-        let job = is_job.then(|| quote_spanned!(span=> .around_job()));
-        quote_spanned!(span=> .around_attribute(#has_transaction) #job)
-    })
-}
-
-fn is_name(tree: &TokenTree, name: &str) -> bool {
-    matches!(tree, TokenTree::Ident(ident) if ident == name)
-}
-
-fn contains(tokens: TokenStream, name: &str) -> bool {
-    tokens.into_iter().any(|tree| match tree {
-        TokenTree::Group(group) => contains(group.stream(), name),
-        tree => is_name(&tree, name),
-    })
+/// Generates the builder calls for an attribute that wraps earlier ones.
+fn stacking(earlier: Earlier, position: Span) -> TokenStream {
+    let span = generated_at(position);
+    let has_transaction = earlier.has_transaction;
+    let job = earlier.is_job.then(|| quote_spanned!(span=> .around_job()));
+    quote_spanned!(span=> .around_attribute(#has_transaction) #job)
 }
 
 fn time(time: &Time, krate: &TokenStream) -> TokenStream {

@@ -30,7 +30,7 @@ pub(super) struct Enclosed(Arc<LeaseInner>);
 
 impl Enclosed {
     pub(super) fn of(options: &LockOptions) -> Option<Self> {
-        let needs_slot = options.has_transaction() || options.body == Body::Transaction;
+        let needs_slot = options.covers_transaction();
         let enclosed = Self(needs_slot.then(current::innermost)??);
         enclosed.shared().is_some().then_some(enclosed)
     }

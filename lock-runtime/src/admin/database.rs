@@ -221,7 +221,9 @@ impl<D: Database> WithDatabase<D> {
                 return Err(busy(None));
             }
             row.clear().await?;
-            tracing::warn!("receipt in the database cleared, so the function runs again");
+            tracing::warn!(
+                "idempotency record in the database cleared, so the function runs again"
+            );
         }
         let only_in_database = match clear(&self.quorum, what, key, self.max_ttl).await {
             Err(LockError::NoQuorum { .. }) if seen.is_some() => true,

@@ -34,12 +34,17 @@ const PLACEHOLDERS: [&str; 5] = [
 /// Two headers that a client or proxy has merged into `a, a` count as one key, which differs from `a`.
 /// Without axum, parse the key from a string or deserialize it.
 ///
-/// If a function with `remember` has a parameter of this type, the compiler checks that the result's key template names
-/// it. The `attribute` module lists the cases that it cannot check, under `idempotency_key`.
+/// If a function with `remember` has parameters of this type, or references to it, the compiler checks that the
+/// result's key template names one of them. The check is skipped for a key expression, and for a function with
+/// statements before its `async` block. A field of a struct, a wrapper such as `Extension` or `Option`, a type alias and
+/// a parameter with an attribute are not checked either. If the template names such an id, take any other key that the
+/// function only passes on as a `String`.
+///
 /// The lock key and the `request` hash are the same as for a `String` with the same text.
 ///
 /// **Use it only in new functions.** A deployed function must keep its id's type and parser, even for a `String`,
-/// because a retry could otherwise get another key and pay twice.
+/// because parsers differ in how they treat quotes and letter case. A retry could otherwise get another key and pay
+/// twice.
 ///
 /// # Examples
 ///

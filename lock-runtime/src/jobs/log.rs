@@ -63,6 +63,15 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     } else {
         tracing::debug!(name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
     }
+    // A job with `every` has no due time to miss, and its next run continues the work.
+    let is_periodic = matches!(lease.options.schedule, Some(Schedule::Every(_)));
+    if lease.run.has_seen_shutdown.load(Ordering::Acquire) && !is_periodic {
+        tracing::warn!(
+            name,
+            due = %due_text(lease),
+            "job returned Ok after it saw the shutdown, so it counts as done; a job that stops early must return Err"
+        );
+    }
 }
 
 /// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the

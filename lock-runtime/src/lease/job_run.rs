@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Instant, SystemTime};
 
-use super::LeaseInner;
+use super::{LeaseInner, current};
 use crate::node::LockOwner;
 
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub(crate) struct JobRun {
     pub(crate) awaits_repeat: AtomicBool,
     /// Whether `repeat` was dropped while the body was running.
     pub(crate) lost_its_repeat: AtomicBool,
+    /// Whether a lease has told the body about a shutdown.
+    pub(crate) has_seen_shutdown: AtomicBool,
     pub(crate) is_end_logged: AtomicBool,
 }
 
@@ -46,6 +48,16 @@ impl LeaseInner {
         let has_succeeded = last_run.is_some_and(|last| last.record.owner == *holder);
         let is_takeover = &self.run.is_takeover;
         is_takeover.store(!has_succeeded, Ordering::Release);
+    }
+
+    /// Records that this lease has reported a shutdown. That concerns the jobs around the lease, and those around the
+    /// calling code, which may have been given the lease of an enclosing function.
+    pub(super) fn record_seen_shutdown(&self) {
+        let running = current::innermost();
+        let around_caller = running.iter().flat_map(|lease| lease.jobs());
+        for job in self.jobs().chain(around_caller) {
+            job.run.has_seen_shutdown.store(true, Ordering::Release);
+        }
     }
 
     /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is

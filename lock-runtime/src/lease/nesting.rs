@@ -20,6 +20,9 @@ pub(super) struct Nesting {
     outer: Option<Arc<LeaseInner>>,
     /// The value of `POINTS_PASSED` when this lock was acquired.
     points_before: u64,
+    /// Whether the user's code has started under this lease. With `on_lost = continue`, that code may continue without
+    /// its lock, but must not start without it after waiting for its database, its task or another attribute's lock.
+    has_started: AtomicBool,
     /// The sequence number of this lease's point of no return, or zero if it has not been passed.
     point: AtomicU64,
     /// Whether an earlier (inner) attribute of the same function has started to commit or passed its point of no
@@ -60,10 +63,20 @@ impl LeaseInner {
         around.take_while(|lease| lease.options.body != Body::Code)
     }
 
+    /// Records that the body is about to be polled. If that body is the user's code, it has now started under all of
+    /// the function's locks.
+    pub(crate) fn record_start(&self) {
+        if self.options.body == Body::Code && !self.nesting.has_started.load(SeqCst) {
+            for lease in self.stacked().chain([self]) {
+                lease.nesting.has_started.store(true, SeqCst);
+            }
+        }
+    }
+
     /// Returns how `lock` ended, if its end must cancel this lease's function. `lock` is this lease or an enclosing
     /// one.
     pub(crate) fn stop_reason(&self, lock: &Self) -> Option<End> {
-        if lock.options.on_lost == OnLost::Continue {
+        if lock.options.on_lost == OnLost::Continue && lock.nesting.has_started.load(SeqCst) {
             return None;
         }
         let end = lock.left().err()?;

@@ -167,7 +167,7 @@ impl LeaseInner {
         if self.options.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
             tracing::warn!(
                 name,
-                "with `transaction`, the mark of a point of no return is only in Redis; use `database` without `transaction`"
+                "with `transaction`, the in-doubt marker of a point of no return is only in Redis; use `database` without `transaction`"
             );
         }
     }

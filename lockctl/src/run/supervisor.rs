@@ -89,7 +89,6 @@ pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> 
             if let Some(signal) = run.termination_signal
                 && code == 0
                 && options.is_job()
-                && !options.quiet
             {
                 warn(&format!(
                     "the command exited with 0 after {signal}, so the job has succeeded; if it stops halfway, exit with another status"

@@ -220,13 +220,21 @@ fn a_password_is_hidden_however_the_list_writes_it() {
 #[tokio::test]
 async fn a_job_that_exits_with_0_after_a_signal_has_succeeded_with_a_warning() {
     let script = r#"trap "exit 0" TERM; echo held; while :; do sleep 0.05; done 2>&-"#;
-    let site = Site::start(1);
-    for (flags, warns) in [("", false), ("--tick 1 --quiet", false), ("--tick 2", true)] {
+    let (site, cron_site) = (Site::start(1), Site::start(1));
+    let repeat = r#"--cron "0 0 29 2 *" --catch-up 3000d --repeat"#;
+    for (site, flags, warnings) in [
+        (&site, "", 0),
+        (&site, "--tick 1 --quiet", 1),
+        (&site, "--tick 2", 1),
+        (&cron_site, repeat, 1),
+    ] {
         let mut job = site.spawn(&format!("--ttl 60s {flags}"), script);
-        job.expect("held").await;
+        while job.line().await != "held" {}
         job.terminate();
         let output = assert_end(&mut job, 0).await;
-        assert_eq!(output.contains("after SIGTERM"), warns, "{flags}: {output}");
+        let found = output.matches("after SIGTERM").count();
+        assert_eq!(found, warnings, "{flags}: {output}");
+        assert!(!output.contains("WARN"), "{flags}: {output}");
     }
     assert_eq!(site.assert("$RUN --tick 2 -- echo ran", 0).0, "");
 }

@@ -87,6 +87,14 @@ impl Caller {
                     .run(move |_, lease| inner(lease).boxed())
                     .await
             }
+            "transaction + permit" => {
+                let permit = locks.lock(format!("{key}:permit")).ttl(TTL).permits(2);
+                let with_permit =
+                    async move |lease| permit.run(|_| inner(lease)).await.map_err(drop)?;
+                lock.transaction(self.database())
+                    .run(move |_, lease| with_permit(lease).boxed())
+                    .await
+            }
             _ => {
                 locks
                     .lead(&key)

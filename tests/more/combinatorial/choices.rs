@@ -51,7 +51,7 @@ static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
         (Setting, format!("none, default ttl, {}", settings.join(", "))),
         (Nodes, "shared, separate".into()),
         (Database, "postgres, sqlite".into()),
-        (Around, "nothing, lock, job, failing job, leader, transaction, repeat, repeat + second job".into()),
+        (Around, "nothing, lock, job, failing job, leader, transaction, transaction + permit, repeat, repeat + second job".into()),
         (Inside, "nothing, transaction, serializable, redis = optional".into()),
         (Body, "ok, err, panic, slow, point, point + err, point + take back + err, cancel, cancel + err, rejected commit".into()),
         (Clock, "right, ahead".into()),

@@ -20,6 +20,7 @@ pub(super) enum Broken {
     DoesNotEnd,
     Overlaps,
     RunsWithoutLock,
+    UnlocksBeforeCommit,
     CommitsDespiteError,
     ErrorWithoutCause,
 }
@@ -197,6 +198,11 @@ fn not_lost(story: &Story, calls: &[&Call]) -> impl Iterator<Item = Broken> + us
     ])
 }
 
+/// Whether the call's lock would end before an enclosing transaction commits. Only a permit may.
+fn is_in_transaction(case: Case) -> bool {
+    case.has(Choice::Around, "transaction") && !case.has(Choice::Kind, "permits")
+}
+
 fn has_fault(case: Case) -> bool {
     let faults = [Choice::Earlier, Choice::Event, Choice::Later, Choice::Clock];
     !faults.into_iter().all(|choice| case.is_simplest(choice))
@@ -232,6 +238,10 @@ fn mutual_exclusion(
             Broken::Overlaps,
         ),
         (needs_redis && had_no_redis, Broken::RunsWithoutLock),
+        (
+            is_in_transaction(story.case) && call.replica == call.round && call.has_begun(),
+            Broken::UnlocksBeforeCommit,
+        ),
     ])
 }
 
@@ -251,8 +261,6 @@ fn errors_are_true(
             && it.began_before(call.span.end())
             && (has_point || it.has_cancelled_begin)
     });
-    let is_in_transaction =
-        case.has(Choice::Around, "transaction") && !case.has(Choice::Kind, "permits");
     let blocks_marker = matches!(
         case.get(Choice::Inside),
         "serializable" | "redis = optional"
@@ -273,7 +281,8 @@ fn errors_are_true(
             Broken::CommitsDespiteError,
         ),
         (
-            lacks_cause(call.error(), is_in_transaction) || lacks_cause(point, excludes_point),
+            lacks_cause(call.error(), is_in_transaction(case))
+                || lacks_cause(point, excludes_point),
             Broken::ErrorWithoutCause,
         ),
     ])

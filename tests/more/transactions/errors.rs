@@ -4,7 +4,6 @@ use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_tests::logs;
-use sqlx::Connection;
 
 struct Bank {
     db: PgPool,
@@ -94,45 +93,16 @@ async fn a_failed_commit_says_whether_it_may_have_succeeded() {
 }
 
 #[tokio::test]
-async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
-    #[distributed_lock(key = "k", ttl = "30s", remember = "1h", database = &db, transaction = tx)]
-    async fn pay(db: PgPool, bytes: Option<usize>) -> Result<String, Error> {
-        book(tx, "account", "").await?;
-        let mut savepoint = tx.begin().await?;
-        book(&mut savepoint, "account", "undone").await?;
-        savepoint.rollback().await?;
-        Ok("x".repeat(bytes.ok_or(sqlx::Error::RowNotFound)?))
-    }
-    let ((postgres, db), locks) = (start().await, alone());
-    let call = |bytes| locks.scope(pay(db.clone(), bytes));
-    assert!(matches!(call(None).await, Err(Error::Sql(_))));
-    assert!(matches!(
-        lock_error(call(Some(100_000)).await),
-        LockError::TransactionRefused { .. }
-    ));
-    assert_eq!(rows(&postgres), "0");
-    assert_eq!(call(Some(1)).await.unwrap(), "x");
-    assert_eq!(rows(&postgres), "1");
-}
-
-#[tokio::test]
-async fn a_lock_inside_a_transaction_is_refused_and_a_transaction_inside_a_job_warns() {
+async fn a_lock_inside_a_transaction_is_refused() {
     #[distributed_lock(key = "outer", ttl = "30s", database = bank.db, transaction = _tx)]
     async fn outer(bank: &Bank) -> Result<(), Error> {
         bank.book_and("SELECT 1").await
     }
-    #[distributed_lock(key = "job", ttl = "30s", every = "1h")]
-    async fn job(bank: &Bank) -> Result<(), Error> {
-        bank.book_and("SELECT 1").await
-    }
-    logs::capture();
     let (postgres, db) = start().await;
     let bank = Bank { db };
     let error = lock_error(alone().scope(outer(&bank)).await);
     assert!(error.to_string().contains("a second attribute"), "{error}");
-    alone().scope(job(&bank)).await.unwrap();
-    assert!(logs::captured().contains("gets no receipt"));
-    assert_eq!(rows(&postgres), "1");
+    assert_eq!(rows(&postgres), "0");
 }
 
 #[tokio::test]

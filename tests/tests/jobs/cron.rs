@@ -169,3 +169,11 @@ async fn the_manager_for_tests_keeps_the_default_ttl_of_production() {
     let left = left.await.unwrap().unwrap();
     assert!(catch_up / 4 < left && left <= catch_up / 2, "{left:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_builder_keeps_catch_up_when_the_zone_is_set_afterwards() {
+    set_clock(time("02 06:00"));
+    let job = pod().lock("job").cron("0 3 * * *").catch_up(6 * HOUR);
+    let due = job.zone("UTC").run(async |lease| lease.due()).await;
+    assert_eq!(due.unwrap(), Some(time("02 03:00")));
+}

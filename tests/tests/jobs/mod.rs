@@ -3,6 +3,7 @@
 mod closures;
 mod cron;
 mod deploy;
+mod early_stop;
 mod every;
 mod lead;
 mod log;

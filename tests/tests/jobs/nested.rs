@@ -234,3 +234,24 @@ async fn one_busy_job_counts_among_very_many_concurrent_ones() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_success_for_one_tick_does_not_make_up_for_another_that_stayed_busy() {
+    #[distributed_lock(key = "inner", ttl = "3s", tick = number)]
+    async fn inner(number: u32) {
+        work().await;
+    }
+    #[distributed_lock(key = "night", ttl = "3s", tick = FIRST)]
+    async fn night(rival: Option<lock_runtime::Lease>) {
+        inner(10).await;
+        drop(rival);
+        inner(1).await;
+    }
+
+    let locks = pod();
+    let rival = locks.lock("inner").acquire().await.unwrap();
+    locks.scope(night(Some(rival))).await;
+    assert_eq!(SUCCESSES.get(), 1);
+    locks.scope(night(None)).await;
+    assert_eq!(SUCCESSES.get(), 2);
+}

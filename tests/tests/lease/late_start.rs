@@ -1,6 +1,6 @@
 //! A process stalls between getting a lock and starting its body.
 
-use lock_runtime::{LockError, LockManager, OnLost};
+use lock_runtime::{LockError, LockManager, OnLost, distributed_lock};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -41,4 +41,54 @@ async fn a_body_does_not_start_after_its_lock_has_expired_even_if_it_would_conti
     tokio::time::advance(2 * TTL).await;
     let error = call.await.unwrap_err();
     assert!(matches!(error, LockError::Lost { .. }), "{error}");
+}
+
+#[distributed_lock(key = "upper", wait = "1m")]
+#[distributed_lock(key = "lower", ttl = "10s", extend = false, on_lost = continue)]
+async fn in_place() -> Result<&'static str, LockError> {
+    sleep(2 * TTL).await;
+    Ok("ran")
+}
+
+#[distributed_lock(key = "upper", wait = "1m", on_cancel = finish)]
+#[distributed_lock(key = "middle")]
+#[distributed_lock(key = "lower", ttl = "10s", extend = false, on_lost = continue)]
+async fn in_task() -> Result<&'static str, LockError> {
+    sleep(2 * TTL).await;
+    Ok("ran")
+}
+
+/// Calls the function while its upper lock is held for `time`.
+async fn behind_a_holder<T>(time: Duration, call: impl Future<Output = T>) -> T {
+    let locks = LockManager::in_memory();
+    let holder = locks.lock("upper").run(|_| sleep(time));
+    tokio::join!(biased; holder, locks.scope(call)).1
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stacked_lock_that_would_continue_must_last_until_the_body_starts() {
+    for result in [
+        behind_a_holder(2 * TTL, in_place()).await,
+        behind_a_holder(2 * TTL, in_task()).await,
+    ] {
+        let is_lost =
+            matches!(&result, Err(LockError::Lost { key, .. }) if key.as_str() == "lower");
+        assert!(is_lost, "{result:?}");
+    }
+
+    assert_eq!(behind_a_holder(TTL / 2, in_place()).await.unwrap(), "ran");
+    assert_eq!(behind_a_holder(TTL / 2, in_task()).await.unwrap(), "ran");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_whose_lock_ends_before_its_body_starts_is_not_done() {
+    #[distributed_lock(key = "upper", wait = "1m", on_busy = skip)]
+    #[distributed_lock(key = "job", every = "1h", ttl = "10s", extend = false, on_lost = continue)]
+    async fn job() -> Option<&'static str> {
+        Some("ran")
+    }
+
+    let twice = async { (job().await, job().await) };
+    let results = behind_a_holder(TTL * 3 / 2, twice).await;
+    assert_eq!(results, (None, Some("ran")));
 }

@@ -270,3 +270,20 @@ mod stress {
         }
     }
 }
+
+#[tokio::test]
+async fn results_under_different_tokens_do_not_add_up_to_a_majority() {
+    let (fleet, locks) = start(3).await;
+    let [first, second, third] = fleet.servers() else {
+        unreachable!()
+    };
+    set(first, RESULT, r#"1 00000000000000000001 v - "A""#);
+    set(second, RESULT, r#"1 00000000000000000002 v - "B""#);
+    third.kill();
+
+    assert_eq!(pay(&locks, "k", "C").await.unwrap(), "B");
+    for server in [first, second] {
+        let stored: String = server.command(&["GET", RESULT]);
+        assert!(stored.ends_with(r#""B""#), "{stored}");
+    }
+}

@@ -230,3 +230,28 @@ async fn an_error_of_the_standard_library_is_logged_even_if_the_attribute_cannot
         assert!(line.contains("declined"), "{line}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_result_whose_serialization_panics_still_counts_as_a_success() {
+    #[derive(Debug, Deserialize)]
+    struct Receipt;
+
+    impl Serialize for Receipt {
+        fn serialize<S: serde::Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+            std::panic::resume_unwind(Box::new("by the test"))
+        }
+    }
+
+    #[distributed_lock(key = "pay", remember = "1h", wait = "1s")]
+    async fn pay() -> Result<Receipt, LockError> {
+        Ok(Receipt)
+    }
+
+    logs::capture();
+    let locks = LockManager::in_memory();
+    locks.scope(pay()).await.unwrap();
+    assert_eq!(logged("its serialization panicked").len(), 1);
+
+    let retry = locks.scope(pay()).await.unwrap_err();
+    assert!(matches!(retry, LockError::Unreadable { .. }), "{retry}");
+}

@@ -77,3 +77,45 @@ async fn an_enclosing_lock_that_ends_in_the_bodys_last_poll_prevents_the_commit(
     assert_eq!(rows(&postgres), "0");
     assert!(matches!(error, LockError::Lost { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
+    #[distributed_lock(key = "k", ttl = "30s", remember = "1h", database = &db, transaction = tx)]
+    async fn pay(db: PgPool, bytes: Option<usize>) -> Result<String, Error> {
+        book(tx, "account", "").await?;
+        let mut savepoint = sqlx::Connection::begin(&mut *tx).await?;
+        book(&mut savepoint, "account", "undone").await?;
+        savepoint.rollback().await?;
+        Ok("x".repeat(bytes.ok_or(sqlx::Error::RowNotFound)?))
+    }
+    let ((postgres, db), locks) = (start().await, alone());
+    let call = |bytes| locks.scope(pay(db.clone(), bytes));
+    assert!(matches!(call(None).await, Err(Error::Sql(_))));
+    assert!(matches!(
+        lock_error(call(Some(100_000)).await),
+        LockError::TransactionRefused { .. }
+    ));
+    assert_eq!(rows(&postgres), "0");
+    assert_eq!(call(Some(1)).await.unwrap(), "x");
+    assert_eq!(rows(&postgres), "1");
+}
+
+#[tokio::test]
+async fn an_early_commit_leaves_a_marker_even_if_the_records_statement_is_rejected() {
+    #[distributed_lock(key = "pay:{id}", remember = "1h", database = db, transaction = tx)]
+    async fn pay(db: PgPool, id: u32) -> Result<(), Error> {
+        book(tx, "account", "").await?;
+        sqlx::query("COMMIT").execute(tx).await?;
+        Ok(())
+    }
+
+    let (postgres, db) = start().await;
+    find_rows_locked(&postgres, "NEW.owner = 'missing' AND NEW.key = 'pay:2'");
+    for id in [1, 2] {
+        let first = lock_error(alone().scope(pay(db.clone(), id)).await);
+        assert!(first.to_string().contains("ended early"), "{first}");
+        let retry = lock_error(alone().scope(pay(db.clone(), id)).await);
+        assert!(matches!(retry, LockError::InDoubt { .. }), "{retry}");
+    }
+    assert_eq!(rows(&postgres), "2");
+}

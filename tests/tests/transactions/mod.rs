@@ -1,10 +1,12 @@
 //! `database` and `transaction`: the database has the last word, even if the lock excludes nothing.
 
+mod advice;
 mod cards;
 mod client_key;
 mod durability;
 mod failed_commit;
 mod idempotency_key;
+mod optional;
 mod outage;
 mod rule;
 mod runtime_end;
@@ -14,3 +16,11 @@ mod table;
 mod ticks;
 
 use support::*;
+
+/// Fails each write to `lock_claims_v1` that meets the condition, as if its row stayed locked.
+fn find_rows_locked(postgres: &Postgres, condition: &str) {
+    postgres.query(&format!(
+        "CREATE FUNCTION locked() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE lock_not_available; END';
+         CREATE TRIGGER locked BEFORE INSERT ON lock_claims_v1 FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION locked()"
+    ));
+}

@@ -249,7 +249,7 @@ async fn a_tick_commits_once_even_if_redis_has_no_record() {
         assert_eq!(rows(&postgres), expected);
         assert!(locks.inspect("job").await.unwrap().last_run.is_some());
     }
-    assert!(logs::captured().contains("the database has a receipt"));
+    assert!(logs::captured().contains("the database has an idempotency record"));
 }
 
 #[tokio::test]

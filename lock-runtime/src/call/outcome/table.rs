@@ -82,7 +82,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 tracing::warn!(
                     name,
                     left_out,
-                    "a result has replaced the mark of an earlier call, although its function has not reached its point of no return"
+                    "a result has replaced the in-doubt marker of an earlier call, although its function has not reached its point of no return"
                 );
             }
         }

@@ -54,7 +54,7 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
     fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
         let name = lease.options.name;
         let key = lease.options.first_key();
-        warn_of_missing_receipt(lease);
+        log_missing_record(lease);
         // Box this future, so that it does not enlarge calls that are still waiting for their lock.
         Box::pin(async move {
             let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
@@ -85,7 +85,7 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                         tracing::warn!(
                             name,
                             left_out,
-                            "job skipped: Redis has no record of its run, but the database has a receipt"
+                            "job skipped: Redis has no record of its run, but the database has an idempotency record"
                         );
                     }
                     Err(NotRun::Error(LockError::already_done(&key, run)))
@@ -156,20 +156,32 @@ impl<S: Session> Store for Transaction<S> {
     }
 }
 
-fn warn_of_missing_receipt(lease: &LeaseInner) {
-    let options = &lease.options;
-    let enclosing = lease.chain().skip(1).map(|lease| &lease.options);
-    // Do not warn about an enclosing function with `database` but no `transaction`, which normally records its work in
-    // an inner transaction.
-    let mut enclosing = enclosing.filter(|outer| outer.storage != Storage::Table);
-    if !receipt::is_written(options)
-        && let Some(outer) = enclosing.find(|outer| outer.remember.is_some() || outer.is_job())
-        && SETTING_LINES.may_log(options.name, "no receipt").is_some()
+/// Reports a transaction without an idempotency record inside a function that can run again.
+fn log_missing_record(lease: &LeaseInner) {
+    if receipt::is_written(&lease.options) {
+        return;
+    }
+    let name = lease.options.name;
+    // An enclosing function with `database` but no `transaction` normally records its work in an inner transaction.
+    let enclosing = || {
+        let all = lease.chain().skip(1).map(|lease| &lease.options);
+        all.filter(|outer| outer.storage != Storage::Table)
+    };
+    if let Some(outer) = enclosing().find(|outer| outer.remember.is_some()) {
+        if SETTING_LINES.may_log(name, "inside remember").is_some() {
+            tracing::warn!(
+                name,
+                outer = outer.name,
+                "a transaction runs inside a function with remember, which gets no idempotency record and may repeat it; move `transaction` there"
+            );
+        }
+    } else if let Some(outer) = enclosing().find(|outer| outer.is_job())
+        && SETTING_LINES.may_log(name, "inside job").is_some()
     {
-        tracing::warn!(
-            name = options.name,
+        tracing::info!(
+            name,
             outer = outer.name,
-            "a transaction runs inside a job or a function with remember, which gets no receipt and may repeat it; move `transaction` there"
+            "a transaction runs inside a job, so a retry of the job repeats it; make its work idempotent, or pass it the job's due time as `tick`"
         );
     }
 }

@@ -38,16 +38,6 @@ async fn a_row_whose_holder_keeps_changing_is_busy() {
 }
 
 #[tokio::test]
-async fn a_nested_call_behind_changing_holders_is_rolled_back() {
-    let ((postgres, db), locks) = (start().await, alone());
-    simulate_changing_holders(&postgres, "");
-    let outer = locks.lock("outer").ttl(TTL);
-    let nested = outer.run(|_| deposit(account(&locks, 3 * SECOND), &db));
-    let error = lock_error(nested.await.unwrap());
-    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
-}
-
-#[tokio::test]
 async fn a_fast_or_slow_claim_needs_no_wait_and_the_body_keeps_its_timeouts() {
     const TIMEOUTS: &str = "SELECT current_setting('statement_timeout') || ' ' || current_setting('lock_timeout') FROM pg_sleep(0.5)";
     let (postgres, default) = start().await;

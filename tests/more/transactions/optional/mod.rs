@@ -205,7 +205,7 @@ async fn a_nightly_job_commits_once_while_redis_is_down_and_no_standby_fails() {
     gate.commit().await.unwrap();
     let is_done = || {
         logs::captured().matches("job scheduled").count() == 3
-            && logs::captured().contains("has a receipt")
+            && logs::captured().contains("has an idempotency record")
     };
     eventually(4 * DEADLINE, "a standby finds the receipt", is_done).await;
     assert_eq!(rows(&postgres), "1");

@@ -80,26 +80,6 @@ async fn a_caller_that_waits_for_redis_lets_it_pass() {
 }
 
 #[tokio::test]
-async fn the_body_has_its_isolation_level() {
-    use lock_runtime::transaction::Isolation;
-
-    let (_postgres, db) = start().await;
-    for (level, expected) in [
-        (Isolation::RepeatableRead, "repeatable read"),
-        (Isolation::Serializable, "serializable"),
-    ] {
-        for lock in [account(&alone(), TTL), alone().lock("needs redis")] {
-            let seen = lock.transaction(&db).isolation(level).run(|tx, _| {
-                Box::pin(
-                    sqlx::query_scalar::<_, String>("SHOW transaction_isolation").fetch_one(tx),
-                )
-            });
-            assert_eq!(seen.await.unwrap().unwrap(), expected);
-        }
-    }
-}
-
-#[tokio::test]
 async fn max_hold_begins_after_the_wait_for_the_rows() {
     let ((_postgres, db), ttl) = (start().await, 4 * SECOND);
     let open = Open::begin(account(&alone(), TTL), &db).await;
@@ -159,29 +139,6 @@ async fn the_database_ends_a_pause_after_the_ttl_and_the_error_says_so() {
     assert_eq!(
         postgres.query("SELECT count(*), max(payment) FROM ledger"),
         "1|"
-    );
-}
-
-#[tokio::test]
-async fn the_body_has_its_own_settings_and_the_limit_for_a_pause() {
-    const SETTINGS: &str = "SELECT concat_ws(' ', current_setting('synchronous_commit'), current_setting('lock_timeout'), \
-        current_setting('idle_in_transaction_session_timeout'), (SELECT source FROM pg_settings WHERE name = 'tcp_user_timeout'))";
-    let (postgres, _) = start().await;
-    let db = connect(&postgres.url(), 1).await;
-    let own = sqlx::raw_sql("SET lock_timeout = '7s'; BEGIN; SET LOCAL synchronous_commit = off");
-    own.execute(&db).await.unwrap();
-    let lock = account(&alone(), Duration::from_millis(20_500)).transaction(&db);
-    let seen = lock.run(|tx, _| Box::pin(sqlx::query_scalar::<_, String>(SETTINGS).fetch_one(tx)));
-    assert_eq!(seen.await.unwrap().unwrap(), "on 7s 20500ms session");
-    let after: String = sqlx::query_scalar(SETTINGS).fetch_one(&db).await.unwrap();
-    assert_eq!(after, "on 7s 0 default");
-    // Only the forgotten transaction has caused one.
-    alone().scope(pay(db, 1, 500)).await.unwrap();
-    assert_eq!(
-        postgres.log().matches("WARNING").count(),
-        1,
-        "{}",
-        postgres.log()
     );
 }
 

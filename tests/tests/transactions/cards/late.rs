@@ -135,7 +135,9 @@ async fn a_success_without_a_point_of_no_return_warns_that_it_has_replaced_a_mar
         });
         assert!(retry.await.unwrap().unwrap().is_fresh);
         assert_eq!(
-            logs::captured().matches("has replaced the mark").count(),
+            logs::captured()
+                .matches("has replaced the in-doubt marker")
+                .count(),
             warnings
         );
     }

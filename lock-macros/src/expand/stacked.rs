@@ -1,0 +1,36 @@
+//! Recognizes the expansion of an earlier `#[distributed_lock]` on the same function, by the identifiers that it leaves
+//! in the body.
+
+use proc_macro2::{TokenStream, TokenTree};
+
+/// What the attributes above this one do.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Earlier {
+    pub(super) has_transaction: bool,
+    pub(super) is_job: bool,
+    /// Whether the attribute directly above has `remember`.
+    pub(super) remembers: bool,
+}
+
+impl Earlier {
+    /// Returns `None` if this is the function's first attribute.
+    pub(super) fn of(body: &TokenStream) -> Option<Self> {
+        let has = |name| body.clone().into_iter().any(|tree| is_name(&tree, name));
+        has("__lock_guard").then(|| Self {
+            has_transaction: contains(body.clone(), "__lock_lent"),
+            is_job: ["cron", "every", "tick", "around_job"].into_iter().any(has),
+            remembers: has("remember"),
+        })
+    }
+}
+
+fn is_name(tree: &TokenTree, name: &str) -> bool {
+    matches!(tree, TokenTree::Ident(ident) if ident == name)
+}
+
+fn contains(tokens: TokenStream, name: &str) -> bool {
+    tokens.into_iter().any(|tree| match tree {
+        TokenTree::Group(group) => contains(group.stream(), name),
+        tree => is_name(&tree, name),
+    })
+}

@@ -1,0 +1,81 @@
+//! With `redis = optional`, the body keeps its settings, and its time is limited.
+
+use super::*;
+use lock_runtime::LockRequest;
+use lock_runtime::transaction::Isolation;
+use lock_tests::DEADLINE;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn account(locks: &LockManager, ttl: Duration) -> LockRequest {
+    locks.lock("account").ttl(ttl).redis_is_optional()
+}
+
+#[tokio::test]
+async fn the_body_has_its_isolation_level() {
+    let (_postgres, db) = start().await;
+    for (level, expected) in [
+        (Isolation::RepeatableRead, "repeatable read"),
+        (Isolation::Serializable, "serializable"),
+    ] {
+        for lock in [account(&alone(), TTL), alone().lock("needs redis")] {
+            let seen = lock.transaction(&db).isolation(level).run(|tx, _| {
+                Box::pin(
+                    sqlx::query_scalar::<_, String>("SHOW transaction_isolation").fetch_one(tx),
+                )
+            });
+            assert_eq!(seen.await.unwrap().unwrap(), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_body_has_its_own_settings_and_the_limit_for_a_pause() {
+    const SETTINGS: &str = "SELECT concat_ws(' ', current_setting('synchronous_commit'), current_setting('lock_timeout'), \
+        current_setting('idle_in_transaction_session_timeout'), (SELECT source FROM pg_settings WHERE name = 'tcp_user_timeout'))";
+    let (postgres, _) = start().await;
+    let db = connect(&postgres.url(), 1).await;
+    let own = sqlx::raw_sql("SET lock_timeout = '7s'; BEGIN; SET LOCAL synchronous_commit = off");
+    own.execute(&db).await.unwrap();
+    let lock = account(&alone(), Duration::from_millis(20_500)).transaction(&db);
+    let seen = lock.run(|tx, _| Box::pin(sqlx::query_scalar::<_, String>(SETTINGS).fetch_one(tx)));
+    assert_eq!(seen.await.unwrap().unwrap(), "on 7s 20500ms session");
+    let after: String = sqlx::query_scalar(SETTINGS).fetch_one(&db).await.unwrap();
+    assert_eq!(after, "on 7s 0 default");
+    // Only the forgotten transaction has caused one.
+    let lock = account(&alone(), TTL).remember(HOUR).transaction(&db);
+    let booked = lock.run(|tx, _| Box::pin(book(tx, "account", "")));
+    booked.await.unwrap().unwrap();
+    assert_eq!(
+        postgres.log().matches("WARNING").count(),
+        1,
+        "{}",
+        postgres.log()
+    );
+}
+
+#[tokio::test]
+async fn a_nested_call_behind_a_locked_row_is_rolled_back_instead_of_busy() {
+    let ((postgres, db), locks) = (start().await, alone());
+    find_rows_locked(&postgres, "true");
+    let nested = locks.lock("outer").ttl(TTL).run(|_| {
+        let lock = account(&locks, 3 * SECOND).transaction(&db);
+        lock.run(|tx, _| Box::pin(book(tx, "account", "")))
+    });
+    let error = nested.await.unwrap().unwrap_err();
+    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn without_renewal_the_body_ends_after_its_ttl() {
+    let db = sqlite().await;
+    let lock = account(&alone(), SECOND).extend(false).transaction(&db);
+    let call = lock.run(|_, _| {
+        Box::pin(async {
+            tokio::time::sleep(DEADLINE).await;
+            Ok::<_, Error>(())
+        })
+    });
+    let error = call.await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+}
