@@ -1,7 +1,7 @@
 //! What an operator does and sees: keys, modes, the log and the runbook.
 
 use super::fake_stripe::sign;
-use super::gate::Fault::Status;
+use super::gate::Fault::{Reject, Status};
 use super::shop::{Shop, assert_reply, listening, send, service};
 use super::{CHALLENGED, DECLINED, VISA};
 use lock_tests::Postgres;
@@ -300,4 +300,36 @@ fn the_tests_of_the_copy_pass_and_leave_existing_tables_alone() {
     let output = String::from_utf8_lossy(&output.stdout);
     assert!(output.contains("ok. 10 passed"), "{output}");
     assert_eq!(state(), before);
+}
+
+#[tokio::test]
+async fn a_rejected_request_is_an_error_with_stripes_reason() {
+    let (shop, [mut first, _second, _third]) = Shop::start().await;
+    first.kill();
+    let mut command = shop.command(0);
+    let log = log_of(&mut command);
+    let _first = listening(command).await;
+    let errors = |reason: &str| {
+        let is_error = |line: &&str| line.contains("ERROR") && line.contains(reason);
+        log().lines().filter(is_error).count()
+    };
+
+    for (kind, fault, reason) in [
+        ("create", Reject("parameter_unknown"), "parameter_unknown"),
+        ("confirm", Reject("testmode_charges_only"), "testmode"),
+        ("confirm", Status(400), "invalid_request_error"),
+    ] {
+        let order = shop.place().await;
+        shop.stripe.plan(order, kind, fault);
+        shop.pay(0, order, VISA).await;
+        assert_eq!(errors(reason), 1, "{}", log());
+    }
+
+    // A declined card and an order that was paid in the meantime are no errors.
+    let order = shop.place().await;
+    shop.pay(0, order, DECLINED).await;
+    let was_paid = Reject("payment_intent_unexpected_state");
+    shop.stripe.plan(order, "confirm", was_paid);
+    shop.pay(0, order, VISA).await;
+    assert_eq!(errors(""), 3, "{}", log());
 }

@@ -103,7 +103,6 @@ impl Stripe {
             // Only card errors have a message that Stripe intends for customers.
             message if rejection.r#type == "card_error" => message.or(Some("Card declined.")),
             _ if rejection.is_about(param) => {
-                tracing::warn!(intent = id, "{rejection}");
                 // A rejected token is not a decline, because an earlier click may already have used it.
                 (!is_token(card)).then_some("This payment method cannot be used.")
             }
@@ -149,10 +148,19 @@ async fn send(request: RequestBuilder) -> Result<Intent> {
 
     let response = request.send().await?;
     if let Err(error) = response.error_for_status_ref() {
-        if let 401 | 403 = response.status().as_u16() {
-            tracing::error!("Stripe rejected STRIPE_API_KEY; check the key and its permissions");
-        }
+        let (status, path) = (response.status(), response.url().path().to_owned());
         let body: Body = response.json().await.unwrap_or_default();
+        match status.as_u16() {
+            401 | 403 => {
+                tracing::error!(
+                    "Stripe rejected STRIPE_API_KEY; check the key and its permissions"
+                );
+            }
+            400 | 404 if !body.error.is_about_the_state() => {
+                tracing::error!(path, "{}", body.error);
+            }
+            _ => {}
+        }
         return Err(error).context(body.error);
     }
     Ok(response.json().await?)

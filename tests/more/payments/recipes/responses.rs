@@ -138,3 +138,24 @@ async fn a_wallet_and_a_card_in_one_process_cause_no_warning_about_their_keys() 
     let log = std::fs::read_to_string(log).unwrap();
     assert!(!log.contains("share a key"), "{log}");
 }
+
+#[tokio::test]
+async fn a_rejection_is_logged_with_the_start_of_the_providers_reason() {
+    let backend = Backend::start(1).await;
+    let (service, log) = (
+        backend.service("axum"),
+        tempfile::NamedTempFile::new().unwrap(),
+    );
+    let _process = service.start_with_log(log.reopen().unwrap().into()).await;
+    let reason = format!("unknown\nmerchant {}", "é".repeat(100_000));
+    backend.provider.answer_with(Some(http("400 Bad", &reason)));
+    assert_eq!(service.retry("2:a").await.unwrap().0, 402);
+
+    let log = std::fs::read_to_string(log).unwrap();
+    let line = log.lines().find(|it| it.contains("merchant")).expect(&log);
+    assert!(
+        line.contains("ERROR") && line.contains(&id("2:a")),
+        "{line}"
+    );
+    assert!(line.len() < 2000, "{} bytes", line.len());
+}
