@@ -3,7 +3,7 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 8] = [
+const EXCERPTS: [(&str, &[&str]); 7] = [
     (
         "docs/guide/shutdown.md",
         &[
@@ -35,10 +35,6 @@ const EXCERPTS: [(&str, &[&str]); 8] = [
     (
         "docs/recipes/card-payments.md",
         &["examples/services/pay.rs"],
-    ),
-    (
-        "docs/recipes/webhooks.md",
-        &["tests/more/transactions/recipes/foreign_event.rs"],
     ),
     (
         "docs/guide/transactions.md",

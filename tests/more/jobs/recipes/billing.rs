@@ -41,13 +41,14 @@ async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
             tokio::time::sleep(Duration::from_secs(3600)).await;
             Ok(())
         }
+        3 if is_broken => std::panic::resume_unwind(Box::new("by the test")),
         4 if is_broken => anyhow::bail!("no address"),
         _ => Ok(()),
     }
 }
 
 #[tokio::test]
-async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
+async fn a_tenant_that_hangs_panics_or_fails_does_not_block_the_others() {
     lock_tests::require_own_process();
     let postgres = five_tenants();
     let db = PgPool::connect(&postgres.url()).await.unwrap();
@@ -65,9 +66,10 @@ async fn a_tenant_that_hangs_or_fails_does_not_block_the_others() {
     };
     run(true).await.unwrap_err();
     assert!(is_logged(["tenant=2", "max_hold"]) && is_logged(["tenant=4", "no address"]));
-    assert_eq!(postgres.query(BILLED), "1 3 5");
+    assert!(is_logged(["tenant=3", "panicked"]));
+    assert_eq!(postgres.query(BILLED), "1 5");
     run(false).await.unwrap();
-    assert!(is_logged(["job succeeded", "inner_ran=2 inner_skipped=3"]));
+    assert!(is_logged(["job succeeded", "inner_ran=3 inner_skipped=2"]));
     assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
 }
 

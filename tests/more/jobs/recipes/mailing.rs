@@ -1,6 +1,8 @@
+use std::panic::AssertUnwindSafe;
 use std::time::UNIX_EPOCH;
 
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
+use futures_util::FutureExt;
 use lock_runtime::{Lease, distributed_lock};
 use sqlx::PgPool;
 
@@ -48,7 +50,8 @@ async fn mail_all(db: &PgPool, lease: &Lease) -> anyhow::Result<()> {
             continue;
         };
 
-        if let Err(error) = send_mail(recipient).await {
+        let sent = AssertUnwindSafe(send_mail(recipient)).catch_unwind().await;
+        if let Err(error) = sent.unwrap_or_else(|_panic| Err(anyhow!("it panicked"))) {
             tracing::error!(recipient, "sending failed: {error:#}");
             // After any other error, keep the claim, because the mail may have been accepted.
             if error.is::<NotReached>() {

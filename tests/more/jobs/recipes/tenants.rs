@@ -1,5 +1,7 @@
+use std::panic::AssertUnwindSafe;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures_util::FutureExt;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use sqlx::PgPool;
 
@@ -27,15 +29,18 @@ async fn bill_all(db: PgPool) -> anyhow::Result<()> {
         // During a deploy, let another replica bill the remaining tenants.
         anyhow::ensure!(!lease.is_shutting_down(), "stopped before tenant {tenant}");
 
-        if let Err(error) = bill(&db, tenant, night).await {
+        // If one tenant fails, hangs or panics, the others still get their invoices.
+        let billing = AssertUnwindSafe(bill(&db, tenant, night)).catch_unwind();
+        match billing.await {
+            Ok(Ok(())) => continue,
             // An outage would fail every remaining tenant, so let another replica take over.
-            if error.downcast_ref().is_some_and(LockError::is_outage) {
+            Ok(Err(error)) if error.downcast_ref().is_some_and(LockError::is_outage) => {
                 return Err(error);
             }
-            // If one tenant fails or hangs, the others still get their invoices.
-            tracing::error!(tenant, "billing failed: {error:#}");
-            failed += 1;
+            Ok(Err(error)) => tracing::error!(tenant, "billing failed: {error:#}"),
+            Err(_panic) => tracing::error!(tenant, "billing panicked"),
         }
+        failed += 1;
     }
 
     anyhow::ensure!(failed == 0, "billing failed for {failed} tenants");

@@ -15,9 +15,9 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-#[distributed_lock(key = "product:{id}", ttl = "8s", wait = "2s", on_cancel = finish)]
+#[distributed_lock(key = "seat:{id}", ttl = "8s", wait = "2s", on_cancel = finish)]
 async fn buy(id: u64) -> Result<String, LockError> {
-    Ok(write_order(id).await)
+    Ok(sell_seat(id).await)
 }
 
 async fn handle_buy(id: Path<u64>) -> actix_web::Result<String> {
@@ -46,12 +46,12 @@ async fn run_server(listener: TcpListener, locks: LockManager) -> io::Result<()>
 static SHARED: OnceLock<(PgPool, LockManager, Handle)> = OnceLock::new();
 static SHUTDOWN_HAS_BEGUN: Notify = Notify::const_new();
 
-async fn write_order(id: u64) -> String {
+async fn sell_seat(id: u64) -> String {
     println!("order begins");
     SHUTDOWN_HAS_BEGUN.notified().await;
     sleep(Duration::from_millis(500)).await;
     println!("order ends");
-    format!("product {id} is ordered")
+    format!("seat {id} is sold to you")
 }
 
 #[distributed_lock(key = "job:bill", every = "1h", max_hold = "10m", lease = lease)]

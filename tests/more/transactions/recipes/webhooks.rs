@@ -54,39 +54,6 @@ async fn a_payment_in_several_events_is_credited_once() {
     assert!(matches!(error, LockError::Conflict { .. }), "{error}");
 }
 
-mod shared_account {
-    use super::{alone, with_invoice};
-    include!("webhook.rs");
-    include!("foreign_event.rs");
-
-    #[tokio::test]
-    async fn only_the_events_of_other_applications_are_ignored() {
-        let (postgres, db) = with_invoice().await;
-        let deliver = |name: &str, invoice: &str| {
-            let event = InvoicePaid {
-                id: format!("{name}:{invoice}"),
-                payment: format!("{name}:{invoice}"),
-                cents: 5,
-                invoice_metadata: [(name.to_owned(), invoice.to_owned())].into(),
-            };
-            alone().scope(handle_event(db.clone(), event))
-        };
-
-        deliver("other_invoice", "1").await.unwrap();
-        deliver("shop_invoice", "x").await.expect_err("not an id");
-        deliver("shop_invoice", "2")
-            .await
-            .expect_err("not committed yet");
-
-        postgres.query("INSERT INTO invoices VALUES (2, 0)");
-        deliver("shop_invoice", "2").await.unwrap();
-        assert_eq!(
-            postgres.query("SELECT paid FROM invoices ORDER BY id"),
-            "0\n5"
-        );
-    }
-}
-
 /// The sender of the events. Its responses with the first state are delayed.
 struct Sender {
     state: Mutex<&'static str>,

@@ -131,19 +131,34 @@ fn on_a_free_port(source: &str) -> String {
 #[tokio::test]
 async fn the_handler_survives_an_outage_and_each_way_to_stop_it() {
     let (project, source) = readme("handler", "A handler");
-    assert_outage_is_503(&project, &source).await;
+    assert_one_sale_and_503_in_an_outage(&project, &source).await;
     assert_no_work_is_cut_off(&project, &source).await;
 }
 
-async fn assert_outage_is_503(project: &Project, source: &str) {
+/// The comment that stands for the handler's body.
+const SALE: &str =
+    "// Return 409 if the seat is sold. Otherwise, mark it as sold and write the order.";
+
+/// A body for one seat, which only the lock protects between its read and its write.
+const ONE_SEAT: &str = r#"
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    static IS_SOLD: AtomicBool = AtomicBool::new(false);
+    if IS_SOLD.load(SeqCst) {
+        return Err((StatusCode::CONFLICT, "sold".into()));
+    }
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    IS_SOLD.store(true, SeqCst);"#;
+
+async fn assert_one_sale_and_503_in_an_outage(project: &Project, source: &str) {
     let fleet = Fleet::start(1);
-    project.build(&on_a_free_port(source));
+    project.build(&on_a_free_port(&replaced(source, SALE, ONE_SEAT)));
     let mut service = Peer::start(project.command(Some(&fleet.lock_nodes())));
     let address = service.line().await;
-    assert_eq!(
-        ask(&address, "POST /buy/7", "").await.body,
-        "product 7 is ordered"
-    );
+    let double_click = join_all([(); 2].map(|()| ask(&address, "POST /buy/7", ""))).await;
+    let sold = double_click
+        .iter()
+        .filter(|it| it.body == "seat 7 is sold to you");
+    assert_eq!(sold.count(), 1);
     fleet.servers()[0].kill();
     let refused = ask(&address, "POST /buy/8", "").await;
     assert_eq!(
@@ -184,8 +199,7 @@ const WORK: &str = r#"
     }"#;
 
 async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
-    let comment = "// Decrement the stock, and write the order.";
-    let source = replaced(source, comment, "write_order().await;");
+    let source = replaced(source, SALE, "write_order().await;");
     let source = replaced(&source, "Router::new()", "more_routes()");
     // The waiting caller then outlasts the web server's time.
     let source = replaced(&source, r#"wait = "2s""#, r#"wait = "1m""#);

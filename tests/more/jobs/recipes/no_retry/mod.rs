@@ -166,7 +166,7 @@ async fn scattered_failures_affect_neither_other_recipients_nor_the_next_day() {
     let failed = [3, 4, 6, 7];
     for recipient in failed {
         service.accept_until(&mut replica, recipient).await;
-        replica.write_line("timeout");
+        replica.write_line(if recipient == 6 { "panic" } else { "timeout" });
     }
     service.finish(replica, "claims for 2025-01-15: 4;").await;
     service.assert_delivered_once_except(&failed);

@@ -12,6 +12,7 @@ async fn send_mail(recipient: i64) -> anyhow::Result<()> {
     println!("send {recipient}");
     let response = tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
     let response = response.await?.expect("the test is still running")?;
+    assert_ne!(response, "panic");
     if response == "refused" {
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         return Err(anyhow::Error::new(refused).context(NotReached));

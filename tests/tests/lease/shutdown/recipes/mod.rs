@@ -2,36 +2,37 @@
 
 use super::HOUR;
 use super::serve::{SECOND, raise};
+use anyhow::Result;
 use libc::SIGTERM;
-use lock_runtime::{
-    LockError, LockManager, ShutdownReport, StopSignal, distributed_lock, stop_signal,
-};
+use lock_runtime::{LockError, LockManager, StopSignal, distributed_lock, stop_signal};
 use lock_tests::{DEADLINE, Disk, Fleet, eventually};
 use std::collections::VecDeque;
-use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 include!("consumer.rs");
 include!("startup.rs");
 include!("token.rs");
 include!("two_servers.rs");
 
-/// A broker that delivers each message once per connection, and keeps it until it is acknowledged.
+/// A broker that keeps each message until it is acknowledged, and puts a rejected one at the end of the queue.
 #[derive(Clone, Default)]
 struct Queue {
     undelivered: watch::Sender<VecDeque<String>>,
     acknowledged: watch::Sender<Vec<String>>,
+    rejected: watch::Sender<usize>,
 }
 
 impl Queue {
-    fn with(message: &str) -> Self {
+    fn with(messages: &str) -> Self {
         let queue = Self::default();
-        queue.undelivered.send_replace([message.to_owned()].into());
+        let messages = messages.split(' ').map(str::to_owned);
+        queue.undelivered.send_replace(messages.collect());
         queue
     }
 
@@ -51,12 +52,19 @@ impl Queue {
         Ok(())
     }
 
+    async fn reject(&self, message: String) -> anyhow::Result<()> {
+        tokio::task::yield_now().await;
+        self.rejected.send_modify(|count| *count += 1);
+        self.undelivered.send_modify(|it| it.push_back(message));
+        Ok(())
+    }
+
     fn acknowledged(&self) -> usize {
         self.acknowledged.borrow().len()
     }
 }
 
-#[distributed_lock(key = "order:{message}", ttl = "30s")]
+#[distributed_lock(key = "order:{message}", ttl = "30s", max_hold = "1m")]
 async fn process(message: &str) -> anyhow::Result<()> {
     anyhow::ensure!(message != "invalid", "the message is invalid");
     if message == "endless" {
@@ -90,7 +98,7 @@ async fn spawn_service(locks: &LockManager, queue: &Queue) -> JoinHandle<anyhow:
 }
 
 #[tokio::test]
-async fn the_consumer_keeps_its_message_through_a_busy_lock_and_an_outage() {
+async fn the_consumer_loses_no_message_through_a_busy_lock_and_an_outage() {
     let fleet = Fleet::start(1);
     let (locks, queue) = (fleet.patient_manager().await, Queue::with("7"));
     let server = &fleet.servers()[0];
@@ -121,23 +129,19 @@ async fn a_rollout_leaves_an_unfinished_message_to_the_broker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drained_replica_leaves_its_message_to_the_broker() {
-    lock_tests::require_own_process();
-    let (locks, queue) = (LockManager::in_memory(), Queue::with("7"));
-    locks.shutdown(SECOND).await;
-
-    let consumer = locks.scope(consume(queue.clone(), stop_signal().unwrap()));
-    timeout(10 * SECOND, consumer).await.unwrap().unwrap();
-    assert_eq!(queue.acknowledged(), 0);
+async fn a_message_that_fails_or_hangs_blocks_neither_the_queue_nor_the_service() {
+    let queue = Queue::with("invalid endless 7");
+    let mut service = spawn_service(&LockManager::in_memory(), &queue).await;
+    timeout(90 * SECOND, &mut service).await.unwrap_err();
+    assert_eq!(*queue.acknowledged.borrow(), ["7"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_that_fails_ends_the_service_with_its_error() {
-    let queue = Queue::with("invalid");
-    let service = spawn_service(&LockManager::in_memory(), &queue).await;
-    let error = timeout(HOUR, service).await.unwrap().unwrap().unwrap_err();
-    assert_eq!(error.to_string(), "the message is invalid");
-    assert_eq!(queue.acknowledged(), 0);
+async fn during_an_outage_the_consumer_gives_back_one_message_per_second() {
+    let queue = Queue::with("1 2 3");
+    let mut service = spawn_service(&LockManager::unavailable(), &queue).await;
+    timeout(SECOND * 19 / 2, &mut service).await.unwrap_err();
+    assert_eq!((*queue.rejected.borrow(), queue.acknowledged()), (10, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -155,11 +159,18 @@ async fn a_signal_during_or_after_a_slow_startup_cuts_off_no_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_signal_cancels_the_token_and_the_token_stops_the_servers() {
+async fn a_signal_or_the_token_stops_the_servers_and_waits_for_the_tasks() {
     for by_signal in [false, true] {
-        let (locks, token) = (LockManager::in_memory(), CancellationToken::new());
+        let locks = LockManager::in_memory();
+        let (token, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let cancelled = token.clone().cancelled_owned();
+        let task = tasks.spawn(async {
+            cancelled.await;
+            sleep(30 * SECOND).await;
+        });
         let service = spawn_service(&locks, &Queue::default()).await;
-        let mut link = Box::pin(link_token(&locks, token.clone()));
+        let link = locks.serve(|stop| link_token(stop, token.clone(), tasks));
+        let mut link = link.drain_timeout(HOUR);
         timeout(10 * SECOND, &mut link).await.unwrap_err();
 
         if by_signal {
@@ -168,7 +179,7 @@ async fn a_signal_cancels_the_token_and_the_token_stops_the_servers() {
             token.cancel();
         }
         timeout(HOUR, link).await.unwrap().unwrap();
+        assert!(task.is_finished());
         timeout(HOUR, service).await.unwrap().unwrap().unwrap();
-        assert!(token.is_cancelled());
     }
 }

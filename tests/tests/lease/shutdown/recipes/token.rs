@@ -1,9 +1,8 @@
-async fn link_token(locks: &LockManager, token: CancellationToken) -> io::Result<ShutdownReport> {
-    locks
-        .serve(async |stop| {
-            token.run_until_cancelled(stop).await;
-            token.cancel();
-            io::Result::Ok(())
-        })
-        .await
+async fn link_token(stop: StopSignal, token: CancellationToken, tasks: TaskTracker) -> Result<()> {
+    token.run_until_cancelled(stop).await;
+    token.cancel();
+
+    tasks.close();
+    tasks.wait().await;
+    Ok(())
 }

@@ -62,12 +62,18 @@ async fn assert_main_finishes_its_job(project: &Project, postgres: &Postgres) {
     assert_eq!(postgres.query("SELECT count(*) FROM carts"), "0");
     assert_eq!(fleet.nodes_with("cron:carts"), 0);
 
+    // The service also starts after a rollback from a version with another migration.
+    postgres.query("INSERT INTO _sqlx_migrations VALUES (99, 'later', now(), true, '', 0)");
     fleet.servers()[0].kill();
     let mut service = start(&fleet.lock_nodes());
     until_ready_is(&address_of(&mut service).await, 503).await;
 
     // Even with a new manager, only the idempotency record keeps the job from running again.
-    line_with(&mut start("memory()"), "the database has a receipt").await;
+    line_with(
+        &mut start("memory()"),
+        "the database has an idempotency record",
+    )
+    .await;
     postgres.query("DELETE FROM lock_claims_v1");
     line_with(&mut start("memory()"), "job succeeded").await;
 }
