@@ -105,6 +105,9 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
 /// Generates the builder calls for an attribute that wraps earlier ones.
 fn stacking(earlier: Earlier, position: Span) -> TokenStream {
     let span = generated_at(position);
+    if earlier.is_wrapped {
+        return quote_spanned!(span=> .around_other_macro());
+    }
     let has_transaction = earlier.has_transaction;
     let job = earlier.is_job.then(|| quote_spanned!(span=> .around_job()));
     quote_spanned!(span=> .around_attribute(#has_transaction) #job)

@@ -5,21 +5,31 @@ use proc_macro2::{TokenStream, TokenTree};
 
 /// What the attributes above this one do.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Earlier {
     pub(super) has_transaction: bool,
     pub(super) is_job: bool,
     /// Whether the attribute directly above has `remember`.
     pub(super) remembers: bool,
+    /// Whether another macro has wrapped their expansion. The other fields are then `false`.
+    pub(super) is_wrapped: bool,
 }
 
 impl Earlier {
     /// Returns `None` if this is the function's first attribute.
     pub(super) fn of(body: &TokenStream) -> Option<Self> {
         let has = |name| body.clone().into_iter().any(|tree| is_name(&tree, name));
-        has("__lock_guard").then(|| Self {
+        if !has("__lock_guard") {
+            return contains(body.clone(), "__lock_guard").then(|| Self {
+                is_wrapped: true,
+                ..Self::default()
+            });
+        }
+        Some(Self {
             has_transaction: contains(body.clone(), "__lock_lent"),
             is_job: ["cron", "every", "tick", "around_job"].into_iter().any(has),
             remembers: has("remember"),
+            is_wrapped: false,
         })
     }
 }

@@ -15,7 +15,7 @@ use super::{Grants, WaitingCaller};
 use crate::error::LockError;
 use crate::lease::{LeaseInner, TransactionSlot, current};
 use crate::local_queue::{Until, handover};
-use crate::options::{Body, LockOptions};
+use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
 use crate::telemetry::CALL_LINES;
 
@@ -38,7 +38,7 @@ impl Enclosed {
     /// Returns the lease of the function's last attribute, if this call comes from an earlier one. That lease is
     /// acquired first, so it keeps the transaction slot.
     fn last_attribute(&self) -> Option<&LeaseInner> {
-        let stacked = |lease: &&LeaseInner| lease.options.body != Body::Code;
+        let stacked = |lease: &&LeaseInner| lease.options.body.is_attribute();
         self.0.chain().take_while(stacked).last()
     }
 
@@ -46,7 +46,7 @@ impl Enclosed {
     /// claims the lease's database row.
     fn shared(&self) -> Option<&LeaseInner> {
         let others = self.0.chain();
-        let others = others.skip_while(|lease| lease.options.body != Body::Code);
+        let others = others.skip_while(|lease| lease.options.body.is_attribute());
         others.filter(|it| it.options.permits.is_none()).last()
     }
 }

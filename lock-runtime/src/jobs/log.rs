@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use crate::lease::LeaseInner;
 use crate::lease::job_run::BodyEnd;
 use crate::quorum::Schedule;
+use crate::telemetry::CALL_LINES;
 use crate::util::fmt::Utc;
 use crate::util::wall_clock::{after, span};
 
@@ -65,10 +66,14 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     }
     // A job with `every` has no due time to miss, and its next run continues the work.
     let is_periodic = matches!(lease.options.schedule, Some(Schedule::Every(_)));
-    if lease.run.has_seen_shutdown.load(Ordering::Acquire) && !is_periodic {
+    if lease.run.has_seen_shutdown.load(Ordering::Acquire)
+        && !is_periodic
+        && let Some(left_out) = CALL_LINES.may_log(name, "ok after shutdown")
+    {
         tracing::warn!(
             name,
             due = %due_text(lease),
+            left_out,
             "job returned Ok after it saw the shutdown, so it counts as done; a job that stops early must return Err"
         );
     }

@@ -50,12 +50,12 @@ impl LeaseInner {
         is_takeover.store(!has_succeeded, Ordering::Release);
     }
 
-    /// Records that this lease has reported a shutdown. That concerns the jobs around the lease, and those around the
-    /// calling code, which may have been given the lease of an enclosing function.
+    /// Records that this lease has reported a shutdown. That concerns the job nearest to the lease, and the one nearest
+    /// to the calling code, which may have been given the lease of an enclosing function.
     pub(super) fn record_seen_shutdown(&self) {
         let running = current::innermost();
-        let around_caller = running.iter().flat_map(|lease| lease.jobs());
-        for job in self.jobs().chain(around_caller) {
+        let around_caller = running.as_ref().and_then(|lease| lease.jobs().next());
+        for job in self.jobs().take(1).chain(around_caller) {
             job.run.has_seen_shutdown.store(true, Ordering::Release);
         }
     }

@@ -60,14 +60,16 @@ impl LeaseInner {
     /// Iterates over the enclosing leases that come from later attributes on the same function.
     fn stacked(&self) -> impl Iterator<Item = &Self> {
         let around = self.chain().skip(1);
-        around.take_while(|lease| lease.options.body != Body::Code)
+        around.take_while(|lease| lease.options.body.is_attribute())
     }
 
     /// Records that the body is about to be polled. If that body is the user's code, it has now started under all of
     /// the function's locks.
     pub(crate) fn record_start(&self) {
         if self.options.body == Body::Code && !self.nesting.has_started.load(SeqCst) {
-            for lease in self.stacked().chain([self]) {
+            let around = self.chain().skip(1);
+            let around = around.take_while(|lease| lease.options.body != Body::Code);
+            for lease in around.chain([self]) {
                 lease.nesting.has_started.store(true, SeqCst);
             }
         }

@@ -46,7 +46,16 @@ async fn a_cron_or_tick_job_warns_once_however_it_has_seen_the_shutdown() {
     async fn job_above() {
         until_shutdown(lease).await;
     }
+    #[distributed_lock(key = "item:{id}", tick = FIRST, lease = lease)]
+    async fn item(id: u8) {
+        until_shutdown(lease).await;
+    }
+    #[distributed_lock(key = "items", tick = FIRST)]
+    async fn items() {
+        tokio::join!(item(1), item(2), item(3));
+    }
 
+    assert_eq!(warnings(items()).await, 1);
     assert_eq!(warnings(polls()).await, 1);
     assert_eq!(warnings(waits()).await, 1);
     assert_eq!(warnings(job_below()).await, 1);

@@ -58,6 +58,14 @@ async fn in_task() -> Result<&'static str, LockError> {
     Ok("ran")
 }
 
+#[distributed_lock(key = "upper", wait = "1m")]
+#[tracing::instrument]
+#[distributed_lock(key = "lower", ttl = "10s", extend = false, on_lost = continue)]
+async fn traced() -> Result<&'static str, LockError> {
+    sleep(2 * TTL).await;
+    Ok("ran")
+}
+
 /// Calls the function while its upper lock is held for `time`.
 async fn behind_a_holder<T>(time: Duration, call: impl Future<Output = T>) -> T {
     let locks = LockManager::in_memory();
@@ -70,6 +78,7 @@ async fn a_stacked_lock_that_would_continue_must_last_until_the_body_starts() {
     for result in [
         behind_a_holder(2 * TTL, in_place()).await,
         behind_a_holder(2 * TTL, in_task()).await,
+        behind_a_holder(2 * TTL, traced()).await,
     ] {
         let is_lost =
             matches!(&result, Err(LockError::Lost { key, .. }) if key.as_str() == "lower");
@@ -78,6 +87,7 @@ async fn a_stacked_lock_that_would_continue_must_last_until_the_body_starts() {
 
     assert_eq!(behind_a_holder(TTL / 2, in_place()).await.unwrap(), "ran");
     assert_eq!(behind_a_holder(TTL / 2, in_task()).await.unwrap(), "ran");
+    assert_eq!(behind_a_holder(TTL / 2, traced()).await.unwrap(), "ran");
 }
 
 #[tokio::test(start_paused = true)]

@@ -181,7 +181,7 @@ fn log_missing_record(lease: &LeaseInner) {
         tracing::info!(
             name,
             outer = outer.name,
-            "a transaction runs inside a job, so a retry of the job repeats it; make its work idempotent, or pass it the job's due time as `tick`"
+            "a transaction runs inside a job, so a retry of the job repeats it; make its work idempotent, or give it a `tick` that identifies the job's run"
         );
     }
 }

@@ -166,7 +166,7 @@ async fn a_signal_or_the_token_stops_the_servers_and_waits_for_the_tasks() {
         let cancelled = token.clone().cancelled_owned();
         let task = tasks.spawn(async {
             cancelled.await;
-            sleep(30 * SECOND).await;
+            sleep(20 * SECOND).await;
         });
         let service = spawn_service(&locks, &Queue::default()).await;
         let link = locks.serve(|stop| link_token(stop, token.clone(), tasks));
@@ -182,4 +182,17 @@ async fn a_signal_or_the_token_stops_the_servers_and_waits_for_the_tasks() {
         assert!(task.is_finished());
         timeout(HOUR, service).await.unwrap().unwrap().unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_ignores_the_token_does_not_keep_the_service_running() {
+    let locks = LockManager::in_memory();
+    let (token, tasks) = (CancellationToken::new(), TaskTracker::new());
+    tasks.spawn(std::future::pending::<()>());
+    token.cancel();
+
+    let service = spawn_service(&locks, &Queue::default()).await;
+    let link = locks.serve(|stop| link_token(stop, token, tasks));
+    timeout(HOUR, link).await.unwrap().unwrap_err();
+    timeout(HOUR, service).await.unwrap().unwrap().unwrap_err();
 }

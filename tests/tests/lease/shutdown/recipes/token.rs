@@ -3,6 +3,6 @@ async fn link_token(stop: StopSignal, token: CancellationToken, tasks: TaskTrack
     token.cancel();
 
     tasks.close();
-    tasks.wait().await;
+    timeout(Duration::from_secs(30), tasks.wait()).await?;
     Ok(())
 }
