@@ -78,6 +78,10 @@ async fn call(world: &Arc<World>, replica: usize) {
 
 /// Waits until nothing runs any more. A body may outlive its caller, and still meet the event.
 pub(super) async fn settle(world: &Arc<World>) {
+    // A process that has ended reaches no server. Stop its retries, which would otherwise continue until their timeout.
+    for replica in world.replicas.iter().filter(|it| it.has_ended()) {
+        replica.locks.shutdown(Duration::ZERO).await;
+    }
     let is_quiet = || {
         world.heal();
         let mut tasks = world.tasks.lock().unwrap();
