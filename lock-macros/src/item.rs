@@ -35,6 +35,10 @@ impl Braces {
         self.0.span()
     }
 
+    pub(crate) fn content(&self) -> TokenStream {
+        self.0.stream()
+    }
+
     /// Returns the block with its braces marked as generated, so that it follows this crate's edition and lints ignore
     /// the braces.
     pub(crate) fn block(&self) -> Group {
@@ -130,7 +134,7 @@ fn not_async(signature: &Signature) -> Error {
         signature.fn_token.span,
         "`#[distributed_lock]` needs an `async fn`, or one that ends in `async move { … }` or \
          `Box::pin(async move { … })`.\n\
-         For blocking work, await `spawn_blocking` in an `async fn` with `on_cancel = finish`: see docs/recipes/blocking-work.md.\n\
+         For blocking work, await `spawn_blocking` in an `async fn`, as in docs/recipes/blocking-work.md.\n\
          If another attribute has taken the `async` away, such as `#[tokio::test]`, write `#[distributed_lock]` above it.",
     )
 }

@@ -6,12 +6,14 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
+use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Error, FnArg, Ident, Lifetime, Local, Pat, PatIdent, ReceiverKind, Result,
-    Signature, Type,
+    Attribute, Error, Expr, FnArg, Ident, Lifetime, Local, Pat, PatIdent, ReceiverKind, Result,
+    Signature, Stmt, Type,
 };
 
+use crate::item::{Form, Function};
 use crate::span::generated_at;
 
 /// A variable bound by a parameter's pattern.
@@ -20,6 +22,59 @@ struct Binding<'a> {
     attrs: Vec<&'a Attribute>,
     name: &'a Ident,
     mutable: bool,
+}
+
+/// `self`, or a variable that a parameter binds.
+pub(crate) struct Variable {
+    /// The attributes for a statement that uses the variable.
+    pub(crate) attrs: TokenStream,
+    pub(crate) name: Ident,
+}
+
+impl Variable {
+    pub(crate) fn is(&self, name: &Ident) -> bool {
+        self.name.unraw() == name.unraw()
+    }
+}
+
+/// Returns `self` and the variables of all parameters, in the order in which the user has written them.
+pub(crate) fn variables(function: &Function) -> Vec<Variable> {
+    let variable = |name: &Ident, attrs: &[&Attribute]| Variable {
+        attrs: use_attributes(name, attrs.iter().copied()),
+        name: name.clone(),
+    };
+    let mut found = Vec::new();
+    if let Some(receiver) = function.signature.receiver() {
+        let attrs: Vec<_> = receiver.attrs.iter().collect();
+        found.push(variable(&receiver.self_token.into(), &attrs));
+    }
+    for binding in bindings(&function.signature) {
+        let originals = match &function.form {
+            Form::Future(future) if binding.name.to_string().starts_with("__arg") => {
+                original_bindings(&binding, &future.parameters)
+            }
+            _ => vec![binding],
+        };
+        found.extend(originals.iter().map(|it| variable(it.name, &it.attrs)));
+    }
+    found
+}
+
+/// Returns the variables of a pattern that `#[async_trait]` has replaced with a name such as `__arg1`. It restores the
+/// pattern with `let PATTERN = { let __arg1 = __arg1; __arg1 };`.
+fn original_bindings<'a>(renamed: &Binding<'a>, parameters: &'a [Local]) -> Vec<Binding<'a>> {
+    let restores = |local: &&Local| match local.init.as_ref().map(|init| &*init.expr) {
+        Some(Expr::Block(value)) => matches!(
+            value.block.stmts.last(),
+            Some(Stmt::Expr(Expr::Path(path), _)) if path.path.is_ident(renamed.name)
+        ),
+        _ => false,
+    };
+    let mut found = Vec::new();
+    if let Some(local) = parameters.iter().find(restores) {
+        collect(&local.pat, &renamed.attrs, &mut found);
+    }
+    found
 }
 
 /// Gives every `_` parameter a name: a value without a name cannot be moved into the body.
@@ -75,6 +130,12 @@ pub(crate) fn captures(signature: &Signature, is_moved: impl Fn(&Ident) -> bool)
 }
 
 fn mention<'a>(name: &Ident, attrs: impl Iterator<Item = &'a Attribute>) -> TokenStream {
+    let attrs = use_attributes(name, attrs);
+    quote_spanned!(Span::mixed_site()=> #attrs let _ = &#name;)
+}
+
+/// Returns the attributes for a statement that uses a parameter.
+fn use_attributes<'a>(name: &Ident, attrs: impl Iterator<Item = &'a Attribute>) -> TokenStream {
     // Copy the conditional-compilation attributes, because they can remove the parameter.
     let attrs =
         attrs.filter(|attr| attr.path().is_ident("cfg") || attr.path().is_ident("cfg_attr"));
@@ -83,7 +144,7 @@ fn mention<'a>(name: &Ident, attrs: impl Iterator<Item = &'a Attribute>) -> Toke
         .to_string()
         .starts_with('_')
         .then(|| quote_spanned!(Span::mixed_site()=> #[allow(clippy::used_underscore_binding)]));
-    quote_spanned!(Span::mixed_site()=> #(#attrs)* #allowed let _ = &#name;)
+    quote!(#(#attrs)* #allowed)
 }
 
 /// Whether any parameter is declared `mut`.

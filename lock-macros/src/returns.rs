@@ -129,6 +129,25 @@ impl Output {
         ))
     }
 
+    /// Rejects the return types that are visibly wrong for `once_per`, or hidden from the macro. Other wrong types are
+    /// left to the compiler.
+    pub(crate) fn check_decides(&self) -> Result<()> {
+        let is_hidden = matches!(ok_type(&self.ty).unwrap_or(&self.ty), Type::Infer(_));
+        if !is_hidden && self.check_result().is_ok() {
+            return Ok(());
+        }
+        Err(Error::new(
+            self.start,
+            "with `once_per`, return `Result<Result<T, D>, E>`, where `D` is the reason for a decline, or `Result<(), E>`",
+        ))
+    }
+
+    /// Generates the `Err` for `__lock_error`.
+    pub(crate) fn lock_failure(&self, krate: &TokenStream) -> TokenStream {
+        let krate = moved_to(self.start, krate);
+        quote_spanned!(self.position()=> #krate::__private::Err(#krate::fallback::LockFailure::from_lock_error(__lock_error)))
+    }
+
     /// Generates the codec for `remember`. A web framework's `Json<T>` is not `Deserialize`, so the inner `T` is
     /// stored.
     pub(crate) fn codec(&self, krate: &TokenStream) -> TokenStream {

@@ -6,11 +6,14 @@ use syn::ext::IdentExt;
 use syn::parse::ParseStream;
 use syn::{Error, Expr, Ident, Result, Token};
 
-use super::{ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, idempotency, synonyms};
+use super::{
+    ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, idempotency, once_per, synonyms,
+};
 use crate::key::{Keys, with_rollout_note, without_group};
 
 #[derive(Default)]
 pub(super) struct Reader {
+    has_once_per: bool,
     draft: Draft,
     seen: Vec<Ident>,
     unknown: Vec<Ident>,
@@ -18,6 +21,13 @@ pub(super) struct Reader {
 }
 
 impl Reader {
+    pub(super) fn new(has_once_per: bool) -> Self {
+        Self {
+            has_once_per,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn read_all(&mut self, input: ParseStream<'_>) {
         while !input.is_empty() {
             if let Err(error) = self.read_one(input) {
@@ -40,11 +50,16 @@ impl Reader {
         if !input.peek(Ident::peek_any) {
             return Err(input.error(format!(
                 "expected `name = value`; the arguments are {}",
-                argument_list()
+                self.argument_list()
             )));
         }
         let name = input.call(Ident::parse_any)?;
-        let Some(argument) = ARGUMENTS.iter().find(|known| name == known.name) else {
+        let argument = ARGUMENTS.iter().find(|known| name == known.name);
+        if self.has_once_per && !once_per::ACCEPTED.iter().any(|it| name == it) {
+            self.unknown.push(name.clone());
+            return Err(once_per::reject(&name, argument.is_some()));
+        }
+        let Some(argument) = argument else {
             self.unknown.push(name.clone());
             let problem = match synonyms::hint(&name.to_string()) {
                 Some(hint) if hint.contains("`idempotency_key`") => {
@@ -53,7 +68,7 @@ impl Reader {
                 Some(hint) => format!("unknown argument `{name}`. {hint}"),
                 None => format!(
                     "unknown argument `{name}`; the arguments are {}",
-                    argument_list()
+                    self.argument_list()
                 ),
             };
             return Err(Error::new(name.span(), problem));
@@ -85,13 +100,17 @@ impl Reader {
 
     /// Records an argument's name. Fails for a duplicate, or if both `key` and `keys` are given.
     fn add_name(&mut self, name: &Ident) -> Result<()> {
-        let problem = if *name == "key" && self.has("key") {
+        let is_second_key =
+            (*name == "key" || *name == "keys") && (self.has("key") || self.has("keys"));
+        let problem = if self.has_once_per && is_second_key {
+            "the lock keys are given twice: put all of them into `keys`".to_owned()
+        } else if *name == "key" && self.has("key") {
             with_rollout_note(
                 "`key` is given twice: put several lock keys into `keys`, and a key that identifies the request into `idempotency_key`",
             )
         } else if self.has(&name.to_string()) {
             format!("`{name}` is given twice: remove one")
-        } else if (*name == "key" && self.has("keys")) || (*name == "keys" && self.has("key")) {
+        } else if is_second_key {
             with_rollout_note(
                 "`key` and `keys` cannot be combined: put all lock keys into `keys`, and a key that identifies the request into `idempotency_key`",
             )
@@ -106,6 +125,12 @@ impl Reader {
         self.seen.iter().any(|seen| seen == name)
     }
 
+    fn argument_list(&self) -> String {
+        let names = ARGUMENTS.iter().map(|argument| argument.name);
+        let names = names.filter(|name| !self.has_once_per || once_per::ACCEPTED.contains(name));
+        format!("`{}`", names.collect::<Vec<_>>().join("`, `"))
+    }
+
     pub(super) fn report(&mut self, error: Error) {
         match &mut self.errors {
             Some(errors) => errors.combine(error),
@@ -113,9 +138,8 @@ impl Reader {
         }
     }
 
-    /// Checks for missing and conflicting arguments, and returns the arguments or all errors. A missing key is reported
-    /// at the span `attribute`.
-    pub(super) fn finish(mut self, attribute: Span) -> std::result::Result<Args, InvalidArgs> {
+    /// Checks for missing and conflicting arguments, in an attribute without `once_per`.
+    fn check(&mut self, attribute: Span) {
         // Report missing arguments only if there was no other error, which could make an argument appear to be missing.
         if self.errors.is_none() {
             if !self.has("key") && !self.has("keys") && !self.has("idempotency_key") {
@@ -138,9 +162,21 @@ impl Reader {
         for error in idempotency::check(&self.draft, &self.seen) {
             self.report(error);
         }
+    }
+
+    /// Returns the arguments or all errors. A missing key is reported at the span `attribute`.
+    pub(super) fn finish(mut self, attribute: Span) -> std::result::Result<Args, InvalidArgs> {
+        if self.has_once_per {
+            for error in once_per::check(&self.draft, &self.seen) {
+                self.report(error);
+            }
+        } else {
+            self.check(attribute);
+        }
         let skips_by_default = self.draft.options.is_job() && !self.has("on_busy");
         let Draft {
             keys,
+            once_per,
             idempotency_key,
             ttl,
             mut options,
@@ -149,7 +185,11 @@ impl Reader {
             // Jobs default to `on_busy = skip`, because most replicas have nothing to do.
             options.on_busy = OnBusy::Skip;
         }
-        let keys = match idempotency_key {
+        let once_per = once_per.map(|key| key.serialized);
+        if let Some(key) = &once_per {
+            once_per::apply_defaults(&mut options, &self.seen, key.position());
+        }
+        let keys = match once_per.or(idempotency_key) {
             Some(first) => Some(Keys::starting_with(first, keys)),
             None => keys,
         };
@@ -176,12 +216,4 @@ impl Reader {
 
 fn skip_to_comma(input: ParseStream<'_>) {
     while !input.is_empty() && !input.peek(Token![,]) && input.parse::<TokenTree>().is_ok() {}
-}
-
-fn argument_list() -> String {
-    let names: Vec<String> = ARGUMENTS
-        .iter()
-        .map(|argument| format!("`{}`", argument.name))
-        .collect();
-    names.join(", ")
 }

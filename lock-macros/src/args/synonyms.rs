@@ -1,7 +1,7 @@
 //! "Did you mean" hints for the argument names of other lock libraries.
 
 /// Each hint, with the space-separated names that trigger it. The names are lowercase and have no underscores.
-const HINTS: [(&str, &str); 11] = [
+const HINTS: [(&str, &str); 13] = [
     (
         "Did you mean `wait` or `max_hold`? `wait` limits the wait for a busy lock, and `max_hold` limits the function",
         "timeout locktimeout timeoutms timeoutsecs deadline",
@@ -39,6 +39,14 @@ const HINTS: [(&str, &str); 11] = [
     (
         "Did you mean `manager`? The servers and the prefix are settings of a `LockManager`",
         "client connection url redisurl nodes servers prefix",
+    ),
+    (
+        "Did you mean `once_per`? It identifies a request, as in `once_per = \"pay:{request_id}\"`",
+        "once onceper oncefor exactlyonce",
+    ),
+    (
+        "Did you mean `ignore`? It lists the parameters that may differ between retries, as in `ignore = [now]`",
+        "ignored ignores exclude except",
     ),
     (
         "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{request_id}\"`",

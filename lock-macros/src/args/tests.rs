@@ -318,8 +318,9 @@ fn the_message_for_an_unknown_argument_lists_all_arguments() {
 fn every_example_is_valid() {
     for Argument { name, example, .. } in ARGUMENTS {
         let mut text = vec![format!("{name} = {example}")];
+        let is_payment = matches!(*name, "once_per" | "ignore");
         for (required, value) in [("key", "K"), ("ttl", "TTL"), ("lease", "l")] {
-            if required != *name && (required, *name) != ("key", "keys") {
+            if !is_payment && required != *name && (required, *name) != ("key", "keys") {
                 text.push(format!("{required} = {value}"));
             }
         }
@@ -331,7 +332,10 @@ fn every_example_is_valid() {
             }
             "database" => text.push("transaction = tx".into()),
             "transaction" => text.push("database = db".into()),
-            "isolation" | "redis" => text.push("database = db, transaction = tx".into()),
+            "isolation" | "redis" | "once_per" => {
+                text.push("database = db, transaction = tx".into());
+            }
+            "ignore" => text.push("once_per = \"k{id}\", database = db, transaction = tx".into()),
             _ => {}
         }
         let text = text.join(", ");

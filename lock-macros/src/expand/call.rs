@@ -55,7 +55,7 @@ impl Call<'_> {
         let (codec, replayed) = if self.options.remember.is_some() {
             let stored = self.replayed_value();
             (
-                self.output.codec(krate),
+                self.codec(),
                 quote_spanned!(mixed=> return #krate::__private::Ok(#stored)),
             )
         } else {
@@ -81,6 +81,15 @@ impl Call<'_> {
                 #krate::__private::Ok(#krate::__private::Begun::Replayed(__lock_value)) => #replayed,
                 #krate::__private::Err(__lock_error) => return #not_acquired,
             };
+        }
+    }
+
+    fn codec(&self) -> TokenStream {
+        if self.options.once_per.is_some() {
+            let none = TokenStream::new();
+            self.output.call(self.krate, ("Decides", "codec"), none)
+        } else {
+            self.output.codec(self.krate)
         }
     }
 

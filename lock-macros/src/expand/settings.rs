@@ -47,6 +47,10 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
                 quote_spanned!(generated_at(request.span())=> &(#request)),
             );
         }
+        if let Some(position) = options.once_per {
+            let once = quote_spanned!(Span::mixed_site()=> __lock_once);
+            set("for_once_per", position, once);
+        }
         if options.transaction.is_some() && options.lease.is_none() {
             set("without_lease", remember.span(), TokenStream::new());
         }

@@ -1,7 +1,10 @@
 //! Recognizes the expansion of an earlier `#[distributed_lock]` on the same function, by the identifiers that it leaves
 //! in the body.
 
-use proc_macro2::{TokenStream, TokenTree};
+use proc_macro2::{Span, TokenStream, TokenTree};
+use syn::{Error, Result};
+
+use crate::args::Options;
 
 /// What the attributes above this one do.
 #[derive(Clone, Copy, Default)]
@@ -32,6 +35,18 @@ impl Earlier {
             is_wrapped: false,
         })
     }
+}
+
+/// Rejects `once_per` beside a second attribute, in either order. That one's lock would need Redis, and could end
+/// before the commit.
+pub(super) fn check_once_per(options: &Options, body: &TokenStream) -> Result<()> {
+    let position = match options.once_per {
+        Some(position) if contains(body.clone(), "__lock_guard") => position,
+        None if contains(body.clone(), "__lock_once") => Span::call_site(),
+        _ => return Ok(()),
+    };
+    let problem = "a function with `once_per` can have only one `#[distributed_lock]`: list all its locks in `keys`";
+    Err(Error::new(position, problem))
 }
 
 fn is_name(tree: &TokenTree, name: &str) -> bool {

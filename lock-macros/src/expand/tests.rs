@@ -57,6 +57,26 @@ fn a_method_with_a_template() {
     );
 }
 
+#[cfg(feature = "remember")]
+#[test]
+fn a_payment_with_once_per() {
+    expands_to(
+        "once_per",
+        &quote! {
+            key = "account:{customer}",
+            once_per = "debit:{customer}:{id}",
+            ignore = [now],
+            database = db,
+            transaction = tx
+        },
+        &quote! {
+            async fn debit(db: Pool, customer: i64, id: Key, now: Time) -> Result<(), Failure> {
+                tx.debit(customer, now).await
+            }
+        },
+    );
+}
+
 #[test]
 fn most_arguments() {
     expands_to(

@@ -15,6 +15,8 @@ mod failure;
 pub(crate) mod fallback;
 #[cfg(feature = "axum")]
 mod http;
+#[cfg(feature = "remember")]
+pub(crate) mod once_per;
 pub(crate) mod outcome;
 mod report;
 mod shared_keys;
@@ -232,7 +234,7 @@ impl Guard {
     /// completes the body, so the call cannot be cancelled between the two.
     pub async fn complete<S: Store, F: Future, V: Encode<F::Output>>(
         mut self,
-        store: S,
+        mut store: S,
         body: F,
         is_success: fn(&F::Output) -> bool,
         value: V,
@@ -254,6 +256,9 @@ impl Guard {
             },
             Err(_) => Ended::Stopped,
         };
+        if output.as_ref().is_ok_and(|output| value.is_decline(output)) {
+            store.decline();
+        }
         let chosen = self.end_shielded(store, ended).await?;
         // If another run's result was stored instead but is unreadable, return this body's value rather than an error.
         let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));

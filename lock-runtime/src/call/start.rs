@@ -122,9 +122,17 @@ fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions
     if options.permits.is_none()
         && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction())
     {
+        let outer = &outer.inner().options;
+        let fix = if options.is_once_per() {
+            "call this function outside of that one, or move their shared SQL to a helper that takes `tx`"
+        } else if outer.is_once_per() {
+            "lock it there, with `keys`"
+        } else {
+            "lock it there, with `keys` or with a second attribute below the first"
+        };
         let reason = format!(
-            "it would end before the transaction of `{}` commits; lock it there, with `keys` or with a second attribute below the first",
-            outer.inner().options.name
+            "it would end before the transaction of `{}` commits; {fix}",
+            outer.name
         );
         return Err(LockError::invalid_call(&options.first_key(), reason));
     }

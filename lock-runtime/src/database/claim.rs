@@ -3,7 +3,7 @@
 
 use super::claimed_rows::{Rows, sweep};
 use super::early_ticks::check_ticks;
-use super::ending::standby;
+use super::ending::{decline, standby};
 use super::failure::{Step, to_lock_error};
 use super::limits::{Limits, RowWait};
 use super::receipt::{self, Done, Stored, split_number};
@@ -96,6 +96,9 @@ impl FirstStatements for Claim<'_> {
             (&done, dialect.begin_body(self.isolation), keeps_rows_locked)
         {
             session.commit_and_begin(begin).await?;
+        }
+        if done.is_none() && options.is_once_per() {
+            decline::prepare(session).await?;
         }
         Ok((rows, done))
     }

@@ -121,7 +121,7 @@ const FIX_POOLER_WAIT: &str =
 const FIX_SET_CONFIG: &str =
     "run `GRANT EXECUTE ON FUNCTION set_config(text, text, boolean)` for this user";
 const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";
-const FIX_UNKNOWN: &str = "look in the database before you repeat the work; a retry is safe if the function with `transaction` has `remember`";
+const FIX_UNKNOWN: &str = "look in the database before you repeat the work; a retry is safe if the function with `transaction` has `once_per` or `remember`";
 pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`, its role or a setting of a row-level policy, restore that before it returns";
 const FIX_TABLE: &str = "call `transaction::create_table` at startup, or copy `migrations/lock_claims_v1.sql` of `lock-runtime` into your migrations";
 const FIX_GRANT: &str =

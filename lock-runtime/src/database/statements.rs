@@ -294,6 +294,11 @@ pub(super) const PING: &str = "SELECT CAST(NULL AS bytea) WHERE 1 = 0";
 /// Fails with `25P01` if the connection has no open transaction.
 pub(super) const PROBE_TRANSACTION: &str = "SAVEPOINT lock_runtime";
 
+/// Sets the savepoint to which a decline rolls back.
+pub(super) const BEFORE_BODY: &str = "SAVEPOINT lock_runtime_body";
+
+pub(super) const UNDO_BODY: &str = "ROLLBACK TO SAVEPOINT lock_runtime_body";
+
 /// Tests the `DELETE` privilege without deleting anything.
 pub(super) const DELETE_NOTHING: &str = "DELETE FROM lock_claims_v1 WHERE 1 = 0";
 

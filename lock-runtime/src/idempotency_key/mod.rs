@@ -34,11 +34,11 @@ const PLACEHOLDERS: [&str; 5] = [
 /// Two headers that a client or proxy has merged into `a, a` count as one key, which differs from `a`.
 /// Without axum, parse the key from a string or deserialize it.
 ///
-/// If a function with `remember` has parameters of this type, or references to it, the compiler checks that the
+/// If a function with `once_per` or `remember` has parameters of this type, or references to it, the compiler checks that the
 /// result's key template names one of them. The check is skipped for a key expression, and for a function with
-/// statements before its `async` block. A field of a struct, a wrapper such as `Extension` or `Option`, a type alias and
-/// a parameter with an attribute are not checked either. If the template names such an id, take any other key that the
-/// function only passes on as a `String`.
+/// statements before its `async` block. A field of a struct, a wrapper such as `Extension` or `Option` and a parameter
+/// with an attribute are not checked either, and a type alias only with `once_per`. If the template names such an id,
+/// take any other key that the function only passes on as a `String`.
 ///
 /// The lock key and the `request` hash are the same as for a `String` with the same text.
 ///

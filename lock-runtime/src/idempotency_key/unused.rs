@@ -62,3 +62,17 @@ impl MayBeUnused for OtherType {}
 
 /// Compiles only for the kind of a user's own type.
 pub fn check_unused(_: impl MayBeUnused) {}
+
+#[diagnostic::on_unimplemented(
+    message = "the result is not stored under this `IdempotencyKey`, so different requests would share one result",
+    label = "name this parameter in `once_per`, as in `once_per = \"debit:{{customer}}:{{id}}\"`",
+    note = "if the function only passes the key on, take it as a `String`",
+    note = "if this function is already deployed, keep its template: after a change, a retry can pay twice"
+)]
+pub trait MayBeUnusedByOncePer {}
+
+#[diagnostic::do_not_recommend]
+impl MayBeUnusedByOncePer for OtherType {}
+
+/// Like [`check_unused`], with the advice for `once_per`.
+pub fn check_unused_by_once_per(_: impl MayBeUnusedByOncePer) {}

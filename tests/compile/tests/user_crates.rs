@@ -50,7 +50,7 @@ impl Workspace {
         );
         let manifest = format!(
             "[package]\nname = {name:?}\nversion = \"0.0.0\"\nedition = {edition:?}\n\n[features]\nplain = []\n\n\
-             [dependencies]\n{runtime} = {{ package = \"lock-runtime\", path = {runtime_path} }}\n\
+             [dependencies]\n{runtime} = {{ package = \"lock-runtime\", path = {runtime_path}, features = [\"remember\"] }}\n\
              tokio = {{ version = \"1\", features = [\"macros\", \"rt\"] }}\n"
         );
         fs::write(directory.join("Cargo.toml"), manifest)
@@ -230,7 +230,7 @@ fn the_check_of_the_clients_key_accepts_correct_functions_and_other_types() {
     let source = format!("{STRICT_LINTS}{}", source("client_keys.rs"));
     let mut workspace = Workspace::new("client-keys");
     workspace.member("client-keys", "2024", "lock-runtime", &source);
-    assert_clean(&workspace.cargo(&["clippy", "--features", "lock-runtime/remember"]));
+    assert_clean(&workspace.cargo(&["clippy"]));
 }
 
 #[test]

@@ -56,3 +56,11 @@ pub async fn pay(id: ::core::primitive::u64, pair: (::core::primitive::u8,)) -> 
 pub async fn tick(id: ::core::primitive::u8) {
     ::core::assert_ne!(lease.fence(), 0);
 }
+
+#[::locks::distributed_lock(once_per = "pay:{id}", key = "a", database = db, transaction = _tx, crate = ::locks)]
+pub async fn debit<D>(db: D, id: ::core::primitive::u8) -> Outcome<()>
+where
+    D: ::locks::transaction::Database + ::core::marker::Send + 'static,
+{
+    ::core::result::Result::Ok(())
+}

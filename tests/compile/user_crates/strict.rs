@@ -208,6 +208,8 @@ impl Sell for Shop {
 /// Code that needs the attribute.
 #[cfg(not(feature = "plain"))]
 pub mod leases {
+    use lock_runtime::transaction::Database;
+
     use super::{LockError, distributed_lock, store};
 
     /// Writes with a fence.
@@ -218,5 +220,19 @@ pub mod leases {
     #[distributed_lock(key = "account:{id}", ttl = "8s", lease = lease, fenced = true)]
     pub async fn write(id: u64) -> Result<u64, LockError> {
         Ok(store(id).await + lease.fence())
+    }
+
+    /// Pays once.
+    ///
+    /// # Errors
+    ///
+    /// If the lock is not acquired.
+    #[distributed_lock(once_per = "pay:{id}", ignore = [now], database = db, transaction = _tx)]
+    pub async fn pay<D: Database + Send + 'static>(
+        db: D,
+        id: u64,
+        now: u64,
+    ) -> Result<Result<u64, ()>, LockError> {
+        Ok(Ok(store(id).await + now))
     }
 }

@@ -1,5 +1,7 @@
 //! Builds the call of a case by hand, with the lock around it and its body.
 
+mod once_per;
+
 use super::choices::{Choice, LONG_OUTAGE, is_transaction};
 use super::database::Watched;
 use super::history::{Answer, Call, SECOND_JOB, Span};
@@ -179,6 +181,16 @@ impl Caller {
         if is_short { SHORT_TTL } else { TTL }
     }
 
+    /// `hold_at_least` may keep a lock on nodes in memory, where the end of a round cannot see it.
+    fn wait(&self) -> Duration {
+        Duration::from_secs(u64::from(self.world.round.load(SeqCst) == 2))
+    }
+
+    fn key(&self) -> String {
+        let other = if self.has_other_key { ":other" } else { "" };
+        format!("{}{other}", self.world.key)
+    }
+
     /// Notes the span of a body, which ends when this is dropped.
     fn begin_body(&self, number: usize) -> InBody {
         let history = &self.world.history;
@@ -245,11 +257,7 @@ impl Caller {
     }
 
     fn request(&self) -> LockRequest {
-        let (case, other) = (
-            self.world.case,
-            if self.has_other_key { ":other" } else { "" },
-        );
-        let key = format!("{}{other}", self.world.key);
+        let (case, key) = (self.world.case, self.key());
         let keys = [format!("{key}:account"), key];
         let keys = keys
             .into_iter()
@@ -259,10 +267,7 @@ impl Caller {
         if !case.has(Choice::Setting, "default ttl") {
             lock = lock.ttl(self.ttl());
         }
-        // `hold_at_least` may keep a lock on nodes in memory, where the end of a round cannot see it.
-        let lock = lock.wait(Duration::from_secs(u64::from(
-            self.world.round.load(SeqCst) == 2,
-        )));
+        let lock = lock.wait(self.wait());
         let lock = match case.get(Choice::Setting) {
             "hold_at_least" => lock.hold_at_least(Duration::from_millis(20)),
             "max_hold" => lock.max_hold(TTL),
@@ -280,6 +285,9 @@ impl Caller {
     }
 
     async fn locked(self, number: usize) -> Ended {
+        if self.world.case.has(Choice::Kind, "once_per") {
+            return once_per::call(self, number).await;
+        }
         let (lock, case, caller) = (self.request(), self.world.case, self.clone());
         macro_rules! run {
             ($lock:expr) => {

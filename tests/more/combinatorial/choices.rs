@@ -40,7 +40,7 @@ const ENDS: &str =
 
 static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
     use Choice::*;
-    let kinds = "plain, keys, permits, every, cron, tick, remember, remember + keys";
+    let kinds = "plain, keys, permits, every, cron, tick, remember, remember + keys, remember + keys + once_per";
     let stores = "redis, database, transaction, repeatable_read, serializable, redis = optional";
     let is_new = |name: &&str| ![kinds, stores].join(", ").split(", ").any(|it| it == *name);
     let settings: Vec<_> = SETTINGS.into_iter().filter(is_new).collect();
@@ -53,7 +53,7 @@ static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
         (Database, "postgres, sqlite".into()),
         (Around, "nothing, lock, job, failing job, leader, transaction, transaction + permit, repeat, repeat + second job".into()),
         (Inside, "nothing, transaction, serializable, redis = optional".into()),
-        (Body, "ok, err, panic, slow, point, point + err, point + take back + err, cancel, cancel + err, rejected commit".into()),
+        (Body, "ok, err, panic, slow, point, point + err, point + take back + err, cancel, cancel + err, rejected commit, decline, cancel + decline".into()),
         (Clock, "right, ahead".into()),
         (Earlier, STATES.into()),
         (Event, format!("{STATES}, {ENDS}, {LONG_OUTAGE}")),
@@ -171,6 +171,11 @@ impl Case {
                 self.has(Nodes, "shared") && !self.has(Setting, "default ttl"),
             ),
             (self.has(Body, "point"), self.has(Kind, "remember")),
+            (self.has(Body, "decline"), self.has(Kind, "once_per")),
+            (
+                self.has(Kind, "once_per"),
+                self.is_simplest(Setting) && !self.has(Body, "point"),
+            ),
             (
                 self.has(Around, "repeat"),
                 self.has(Kind, "cron") || self.has(Kind, "every"),

@@ -85,6 +85,7 @@ pub(super) struct Call {
     pub(super) point: Option<Result<(), LockError>>,
     pub(super) has_taken_back: bool,
     pub(super) has_returned_ok: bool,
+    pub(super) has_declined: bool,
     /// The user's table has its row.
     pub(super) has_committed: bool,
 }
@@ -193,6 +194,7 @@ impl fmt::Display for Call {
             (self.is_early, "too early"),
             (self.has_taken_back, "took back"),
             (self.has_returned_ok, "returned Ok"),
+            (self.has_declined, "declined"),
             (self.has_committed, "committed"),
         ];
         for (_, fact) in facts.iter().filter(|(holds, _)| *holds) {

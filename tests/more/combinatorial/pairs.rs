@@ -66,7 +66,7 @@ fn may_happen(case: &Case) -> bool {
     }
     let passes_point = !case.has(Body, "point")
         || !is_optional && !case.has(Kind, "keys") && case.is_simplest(Inside);
-    let commits = passes_point && matches!(case.get(Body), "ok" | "slow" | "point");
+    let commits = passes_point && matches!(case.get(Body), "ok" | "slow" | "point" | "decline");
     let has_own_claim =
         case.has(Database, "postgres") && !is_optional && !case.has(Inside, "redis = optional");
     match (moment, statement) {

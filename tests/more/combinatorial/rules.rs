@@ -32,7 +32,7 @@ impl Call {
 
     fn has_done_work(&self) -> bool {
         if is_transaction(self.store) {
-            self.has_committed
+            self.has_committed || self.has_declined
         } else {
             self.has_returned_ok
         }
@@ -164,7 +164,7 @@ fn not_lost(story: &Story, calls: &[&Call]) -> impl Iterator<Item = Broken> + us
     };
     let is_plain = !has_fault(case)
         && case.is_simplest(Choice::Neighbour)
-        && matches!(case.get(Choice::Body), "ok" | "slow" | "point");
+        && matches!(case.get(Choice::Body), "ok" | "slow" | "point" | "decline");
     let is_down = |it: &&&Call| {
         it.replica == it.round
             && !it.has_begun()
@@ -252,8 +252,9 @@ fn errors_are_true(
 ) -> impl Iterator<Item = Broken> + use<> {
     let case = story.case;
     let promises_rollback = |error: &LockError| !matches!(error, LockError::CommitUnknown { .. });
-    let has_failed =
-        matches!(call.answer, Some(Answer::Failed)) || call.error().is_some_and(promises_rollback);
+    let has_failed = matches!(call.answer, Some(Answer::Failed))
+        || call.has_declined
+        || call.error().is_some_and(promises_rollback);
     // A marker stays after a point that was passed, or one whose marker could not be withdrawn.
     let may_be_half_done = of_key.iter().any(|it| {
         let has_point = it.has_passed() || it.point.is_some() && has_fault(case);

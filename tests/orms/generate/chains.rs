@@ -16,6 +16,13 @@ const WITH_DATABASE: [&str; 3] = [
     r#"remember = "24h", database = DATABASE, transaction = _tx"#,
 ];
 
+/// Its callers need a number, so one more function stands between them.
+const ONCE_PER: &str = r#"
+#[distributed_lock(once_per = "pay:{id}", database = DATABASE, transaction = _tx)]
+async fn pay(db: Pool, id: u64) -> Result<Result<u64, ()>, LockError> { Ok(Ok(id)) }
+async fn call_0(db: Pool) -> Result<u64, LockError> { Ok(pay(db, 0).await?.unwrap_or(0)) }
+"#;
+
 pub const SPAWN: &str =
     "pub fn start(db: Pool) { tokio::spawn(async move { OUTERMOST(db).await }); }";
 
@@ -79,7 +86,8 @@ pub fn above_attributes(chains: &[Chain]) -> String {
         all.iter().enumerate().map(of_kind).collect()
     };
     let with_database = DRIVERS.map(|driver| of_driver(driver, &WITH_DATABASE));
-    with_database.concat() + &of_driver(NO_DRIVER, &WITHOUT_DATABASE)
+    let once_per = DRIVERS.map(|driver| modules(driver, "once_per", ONCE_PER, chains));
+    with_database.concat() + &once_per.concat() + &of_driver(NO_DRIVER, &WITHOUT_DATABASE)
 }
 
 pub fn source() -> String {

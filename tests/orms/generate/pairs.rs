@@ -45,6 +45,27 @@ const SETTINGS: [(&str, &str); 32] = [
     ("crate", "crate = lock_runtime"),
 ];
 
+/// `once_per` has its own rules, so one function has all that it accepts, and another only what it needs.
+const ONCE_PER: &str = r#"
+#[distributed_lock(once_per = "pay:{order.id}", database = DATABASE, transaction = tx)]
+async fn shortest(order: Order, db: Pool) -> Result<(), Failure> {
+    work((tx, order)).await.map(drop)
+}
+#[distributed_lock(once_per = "pay:{order.id}", database = DATABASE, transaction = tx, ignore = [locks],
+    keys = ["a:{order.id}", order.id.as_str()], remember = order.time(), wait = order.time(), ttl = order.time(),
+    max_hold = order.time(), redis = required, release = confirmed, isolation = serializable, manager = locks,
+    on_error = |error| Err(error.into()), on_replay = |value| value.or(Ok(order.find())), name = "orders::pay",
+    crate = lock_runtime)]
+async fn longest(order: Order, locks: LockManager, db: Pool) -> Result<Result<Option<u64>, ()>, Failure> {
+    work((tx, order, locks)).await.map(Ok)
+}
+pub fn spawn_once_per(orders: [Order; 2], locks: LockManager, db: Pool) {
+    let [first, second] = orders;
+    tokio::spawn(shortest(first, db.clone()));
+    tokio::spawn(longest(second, locks, db));
+}
+"#;
+
 fn name_of(text: &str) -> &'static str {
     let setting = SETTINGS.iter().find(|setting| setting.1 == text);
     setting.expect("each text is from the list").0
@@ -99,10 +120,10 @@ pub fn spawn_{number}(order: Order, locks: LockManager, db: Pool) {{
     )
 }
 
-fn module((name, pool, database): Driver, all: &[Settings]) -> String {
+fn module((name, pool, database): Driver, all: &[Settings], more: &str) -> String {
     let functions = all.iter().enumerate();
     let functions = functions.map(|(number, settings)| function(number, settings, database));
-    let functions: String = functions.collect();
+    let functions = functions.collect::<String>() + &more.replace("DATABASE", database);
     format!("pub mod {name} {{\nuse super::*;\ntype Pool = {pool};\n{functions}}}\n")
 }
 
@@ -110,7 +131,8 @@ pub fn source() -> String {
     let overview = table::PAGE.lines().filter(|line| line.starts_with("| ["));
     for argument in overview.flat_map(table::names) {
         let is_known = |it: &(&str, _)| it.0.split(' ').next() == Some(argument);
-        assert!(SETTINGS.iter().any(is_known), "add {argument} to the list");
+        let is_known = SETTINGS.iter().any(is_known) || ["once_per", "ignore"].contains(&argument);
+        assert!(is_known, "add {argument} to the list");
     }
     let texts = SETTINGS.map(|setting| setting.1);
     let pairs = texts
@@ -125,7 +147,7 @@ pub fn source() -> String {
     assert!(!with.is_empty() && !without.is_empty());
     let modules = PAIRED_DRIVERS.map(|name| {
         let driver = DRIVERS.into_iter().find(|driver| driver.0 == name);
-        module(driver.expect("each name is from the list"), &with)
+        module(driver.expect("each name is from the list"), &with, ONCE_PER)
     });
-    modules.concat() + &module(NO_DRIVER, &without)
+    modules.concat() + &module(NO_DRIVER, &without, "")
 }

@@ -5,6 +5,7 @@
 //! exclusion.
 
 pub mod errors;
+pub mod once_per;
 pub mod rule;
 pub mod standby;
 
@@ -51,6 +52,7 @@ macro_rules! driver_tests {
                 rule::a_nested_transaction_is_a_savepoint
                 rule::a_commit_waits_for_the_standby
                 rule::abandoned_commits_do_not_use_up_the_connections_of_the_server
+                once_per::a_payment_survives_retries_declines_and_edits
                 standby::a_disconnect_does_not_turn_a_slow_standby_into_an_outage
                 standby::disconnects_do_not_use_up_the_connections_of_the_server
                 errors::each_fault_of_the_setup_names_its_fix

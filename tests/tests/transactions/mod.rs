@@ -6,6 +6,7 @@ mod client_key;
 mod durability;
 mod failed_commit;
 mod idempotency_key;
+mod once_per;
 mod optional;
 mod outage;
 mod rule;

@@ -7,10 +7,12 @@ mod table;
 use super::messages;
 use crate::args::ARGUMENTS;
 
-/// Returns each argument except `ttl` as a pair: its name in the page's conflict table, and a sample
+/// Returns each argument except `ttl` and `once_per` as a pair: its name in the page's conflict table, and a sample
 /// `name = value`.
 fn settings() -> Vec<(String, String)> {
-    let optional = ARGUMENTS.iter().filter(|it| it.name != "ttl");
+    let optional = ARGUMENTS
+        .iter()
+        .filter(|it| !["ttl", "once_per"].contains(&it.name));
     let settings = optional.map(|argument| {
         let written = format!("{} = {}", argument.name, argument.example);
         match argument.name {
@@ -25,7 +27,8 @@ fn settings() -> Vec<(String, String)> {
 fn it_refuses_exactly_the_combinations_of_the_table() {
     let settings = settings();
     for name in table::rows().concat().into_iter().flat_map(table::names) {
-        assert!(settings.iter().any(|it| it.0 == name), "unknown: {name}");
+        let is_known = name == "once_per" || settings.iter().any(|it| it.0 == name);
+        assert!(is_known, "unknown: {name}");
     }
     let bases: [&[&str]; 7] = [
         &[],
@@ -50,6 +53,47 @@ fn it_refuses_exactly_the_combinations_of_the_table() {
         let has_both = names.contains(&"key") && names.contains(&"keys");
         let is_allowed = !has_both && table::allows(&names);
         assert_eq!(found.is_empty(), is_allowed, "{names:?}: {found:?}");
+    }
+}
+
+const PAYMENT: &str = r#"once_per = "pay:{id}", database = db, transaction = tx"#;
+
+/// The arguments that the page allows beside `once_per`.
+fn beside_once_per() -> Vec<&'static str> {
+    let line = table::PAGE.lines().find(|it| it.starts_with("Beside it,"));
+    table::names(line.expect("the page lists them")).collect()
+}
+
+#[test]
+fn once_per_accepts_exactly_the_arguments_of_the_page() {
+    for argument in ARGUMENTS
+        .iter()
+        .filter(|it| !PAYMENT.contains(&format!("{} =", it.name)))
+    {
+        let found = messages(&format!(
+            "{} = {}, {PAYMENT}",
+            argument.name, argument.example
+        ));
+        let is_listed = beside_once_per().contains(&argument.name);
+        assert_eq!(found.is_empty(), is_listed, "{}: {found:?}", argument.name);
+    }
+}
+
+#[test]
+fn no_message_about_once_per_advises_an_argument_that_it_forbids() {
+    let names = || ARGUMENTS.iter().map(|it| it.name);
+    let is_forbidden = |name: &&str| *name != "once_per" && !beside_once_per().contains(name);
+    let unknown = "timeout interval id limit skip idempotent tz client typo".split(' ');
+    for name in names().chain(unknown) {
+        for value in ["1", "x", r#""x""#, r#""{x}""#, "[1]", ""] {
+            for others in [PAYMENT, r#"once_per = "a:{b}", key = "k", 1"#] {
+                let found = messages(&format!("{name} = {value}, {others}")).concat();
+                for other in names().filter(is_forbidden).filter(|it| *it != name) {
+                    let advises = |end| found.contains(&format!("`{other}{end}"));
+                    assert!(!advises('`') && !advises(' '), "{name} = {value}: {found}");
+                }
+            }
+        }
     }
 }
 

@@ -101,9 +101,7 @@ impl LockRequest {
     pub fn remember(mut self, time: Duration) -> LockRequest<Remember> {
         self.options.remember = Some(Box::new(RememberOptions {
             ttl: time,
-            request_hash: None,
-            template: None,
-            key: None,
+            ..RememberOptions::default()
         }));
         self.finish_on_cancel().typed()
     }

@@ -8,7 +8,8 @@
 //! | `remember` with `database` | A result on the nodes, then in the table | A result in the table |
 //! | `transaction` | A record on the nodes, then in the table | A [commit](transaction) with its idempotency record |
 //!
-//! A transaction only has an idempotency record with `remember`, `cron` or `tick`.
+//! A transaction only has an idempotency record with `remember`, `cron` or `tick`. `once_per` is `remember` with
+//! `transaction`.
 
 #![allow(
     clippy::missing_errors_doc,
@@ -66,6 +67,9 @@ pub trait Store: Send + 'static {
 
     /// Whether the body's work is rolled back unless it is stored.
     const ROLLS_BACK: bool = false;
+
+    /// Makes [`store`](Self::store) undo the body's writes first. Only a transaction with `once_per` can decline.
+    fn decline(&mut self) {}
 
     /// Stores the body's success. With `remember`, `json` is its serialized value.
     fn store(
@@ -174,6 +178,10 @@ pub trait Replay: Sync {
 pub trait Encode<T> {
     fn write(&self, _: &T, _: &LeaseInner) -> Option<Json> {
         None
+    }
+
+    fn is_decline(&self, _: &T) -> bool {
+        false
     }
 
     fn output(&self, _: &LockOptions, _: &Content) -> Option<T> {

@@ -76,8 +76,12 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                         lease.exclude_marks(is_in_sqlite);
                     }
                     let (sender, session) = oneshot::channel();
-                    let rows = Box::new(rows);
-                    Ok((Transaction { rows, session }, Lent(Some((open, sender)))))
+                    let transaction = Transaction {
+                        rows: Box::new(rows),
+                        session,
+                        is_declined: false,
+                    };
+                    Ok((transaction, Lent(Some((open, sender)))))
                 }
                 Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
                 Claimed::Done(Done::Run(run)) => {
@@ -111,6 +115,7 @@ pub(super) async fn while_held<T>(
 pub struct Transaction<S> {
     rows: Box<Rows>,
     session: oneshot::Receiver<S>,
+    is_declined: bool,
 }
 
 /// A session that is lent to the body. Dropping this value sends the session back to its [`Transaction`].
@@ -138,13 +143,17 @@ impl<S: Session> Store for Transaction<S> {
     const COMMITS: bool = true;
     const ROLLS_BACK: bool = true;
 
+    fn decline(&mut self) {
+        self.is_declined = true;
+    }
+
     /// Commits the transaction. A result is stored only in the table, not on the nodes.
     async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         let Ok(mut session) = self.session.try_recv() else {
             let key = lease.options.first_key();
             return Err(refused(key, "the function has kept its connection"));
         };
-        commit(&mut session, &self.rows, lease, json).await?;
+        commit(&mut session, &self.rows, lease, json, self.is_declined).await?;
         lease.metrics.result(ResultOutcome::Fresh);
         Ok(Success::Committed)
     }

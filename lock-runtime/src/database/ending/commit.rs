@@ -1,6 +1,8 @@
 //! Ends a body's transaction, by either committing it with its idempotency record or rolling it back.
 
-use super::{early_end, standby};
+use std::time::Duration;
+
+use super::{decline, early_end, standby};
 use crate::database::claimed_rows::{ClaimError, Rows};
 use crate::database::failure::{Cause, FIX_SETTINGS, Step, refused, to_lock_error};
 use crate::database::limits::{Limits, discard_on_timeout};
@@ -10,19 +12,24 @@ use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, Loss};
 
 /// Verifies the claim, writes the idempotency record if the call has one, and commits. With `remember`, `json` is the
-/// serialized result or the reason it cannot be stored.
+/// serialized result or the reason it cannot be stored. With `is_declined`, only the record commits.
 pub(crate) async fn commit(
     session: &mut impl Session,
     rows: &Rows,
     lease: &LeaseInner,
     json: Option<Result<Vec<u8>, String>>,
+    is_declined: bool,
 ) -> Result<(), LockError> {
     let limits = Limits::of(&lease.quorum, &lease.options);
+    if is_declined {
+        let undone = limits.with_timeout(decline::undo_body(session)).await;
+        check_step(undone, session, lease).await?;
+    }
     write_record(session, rows, lease, json, limits).await?;
     send_commit(session, lease, limits).await
 }
 
-/// Ends the claim and writes the idempotency record. If that fails on a responsive connection, rolls back.
+/// Ends the claim and writes the idempotency record.
 async fn write_record(
     session: &mut impl Session,
     rows: &Rows,
@@ -30,11 +37,13 @@ async fn write_record(
     json: Option<Result<Vec<u8>, String>>,
     limits: Limits<'_>,
 ) -> Result<(), LockError> {
-    let key = || lease.options.first_key();
     let json = match json.transpose() {
         Ok(json) => json,
         Err(reason) => {
-            let error = refused(key(), format!("its result cannot be stored: {reason}"));
+            let error = refused(
+                lease.options.first_key(),
+                format!("its result cannot be stored: {reason}"),
+            );
             return Err(roll_back_after(error, lease, session).await);
         }
     };
@@ -43,11 +52,24 @@ async fn write_record(
     let ended = limits
         .with_timeout(rows.end(session, &receipt, ttl.as_millis()))
         .await;
-    let is_rejected = matches!(&ended, Ok(Err(error)) if error.code.is_some());
-    let error = match discard_on_timeout(ended, session) {
+    check_step(ended, session, lease).await
+}
+
+/// The outcome of a step between the body and the commit. The outer error is a timeout.
+type StepOutcome = Result<Result<Result<(), ClaimError>, DatabaseError>, Duration>;
+
+/// Converts the outcome of a step to the call's error. If the step has failed on a responsive connection, rolls back.
+async fn check_step(
+    outcome: StepOutcome,
+    session: &mut impl Session,
+    lease: &LeaseInner,
+) -> Result<(), LockError> {
+    let key = lease.options.first_key();
+    let is_rejected = matches!(&outcome, Ok(Err(error)) if error.code.is_some());
+    let error = match discard_on_timeout(outcome, session) {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(cause)) => claim_error(lease, cause),
-        Err(error) => to_lock_error(key(), Step::End, &add_idle_timeout_hint(lease, error)),
+        Err(error) => to_lock_error(key, Step::End, &add_idle_timeout_hint(lease, error)),
     };
 
     if is_rejected || may_leave_transaction_open(&error) {

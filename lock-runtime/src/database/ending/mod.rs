@@ -2,5 +2,6 @@
 //! standby.
 
 pub(crate) mod commit;
+pub(super) mod decline;
 mod early_end;
 pub(super) mod standby;

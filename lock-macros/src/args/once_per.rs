@@ -1,0 +1,145 @@
+//! The arguments that go with `once_per`, and their defaults. Its errors replace the general ones, whose advice names
+//! arguments that it does not accept.
+
+use std::time::Duration;
+
+use proc_macro2::{Span, TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::ext::IdentExt;
+use syn::parse::Parser;
+use syn::{Error, Expr, Ident, Result};
+
+use super::conflicts::{has, max_hold_below_ttl};
+use super::{Draft, Options, Time, Wait, synonyms};
+use crate::key::{SerializedKey, without_group};
+
+pub(super) const ACCEPTED: [&str; 18] = [
+    "once_per",
+    "database",
+    "transaction",
+    "key",
+    "keys",
+    "ignore",
+    "remember",
+    "wait",
+    "ttl",
+    "max_hold",
+    "redis",
+    "release",
+    "isolation",
+    "on_error",
+    "on_replay",
+    "manager",
+    "name",
+    "crate",
+];
+
+const DEFAULT_REMEMBER: Duration = Duration::from_secs(365 * 24 * 3600);
+const DEFAULT_WAIT: Duration = Duration::from_secs(5);
+
+/// Whether the attribute has `once_per`. The reader must know that before it reports an earlier argument.
+pub(super) fn is_among(arguments: &TokenStream) -> bool {
+    let trees: Vec<_> = arguments.clone().into_iter().collect();
+    let is_comma = |tree: &TokenTree| matches!(tree, TokenTree::Punct(it) if it.as_char() == ',');
+    trees
+        .split(is_comma)
+        .any(|argument| matches!(argument, [TokenTree::Ident(name), ..] if name == "once_per"))
+}
+
+pub(super) fn template(value: &Expr) -> Result<SerializedKey> {
+    if !cfg!(feature = "remember") {
+        return Err(Error::new_spanned(
+            value,
+            "`once_per` needs the `remember` feature of lock-runtime: add it in Cargo.toml",
+        ));
+    }
+    SerializedKey::new(value)
+}
+
+pub(super) fn ignore(value: Expr) -> Result<Vec<Ident>> {
+    let problem = "`ignore` must be a list of parameters, as in `ignore = [now, mailer]`";
+    let Expr::Array(list) = value else {
+        return Err(Error::new_spanned(value, problem));
+    };
+    let name = |item: Expr| {
+        let item = without_group(item).into_token_stream();
+        let name = Ident::parse_any.parse2(item.clone());
+        name.map_err(|_| Error::new_spanned(item, problem))
+    };
+    list.elems.into_iter().map(name).collect()
+}
+
+/// Returns the error for an argument that is unknown, or that `once_per` does not accept.
+pub(super) fn reject(name: &Ident, is_known: bool) -> Error {
+    let advice = match &*name.to_string() {
+        "idempotency_key" | "request" => {
+            "It derives the key from its template, and the request from the parameters. A deployed function must not \
+             switch to `once_per`, because retries of its earlier requests would fail or pay twice"
+                .to_owned()
+        }
+        other => match synonyms::hint(other).filter(|hint| names_only_accepted(hint)) {
+            Some(hint) => hint.to_owned(),
+            None => format!("It accepts only `{}`", ACCEPTED[1..].join("`, `")),
+        },
+    };
+    let problem = if is_known {
+        format!("`once_per` does not accept `{name}`. {advice}")
+    } else {
+        format!("unknown argument `{name}` beside `once_per`. {advice}")
+    };
+    Error::new(name.span(), problem)
+}
+
+fn names_only_accepted(hint: &str) -> bool {
+    let mut quoted = hint.split('`').skip(1).step_by(2);
+    quoted.all(|code| ACCEPTED.contains(&code.split(' ').next().unwrap_or(code)))
+}
+
+pub(super) fn check(draft: &Draft, seen: &[Ident]) -> Vec<Error> {
+    [
+        without_transaction(seen),
+        same_as_lock_key(draft),
+        max_hold_below_ttl(draft.ttl.as_ref(), &draft.options),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+fn without_transaction(seen: &[Ident]) -> Option<Error> {
+    let name = seen.iter().find(|name| *name == "once_per")?;
+    let missing = match (has(seen, "database"), has(seen, "transaction")) {
+        (true, true) => return None,
+        (true, false) => "transaction = tx",
+        (false, true) => "database = db",
+        (false, false) => "database = db, transaction = tx",
+    };
+    let problem = format!("`once_per` commits the result with the body's writes: add `{missing}`");
+    Some(Error::new(name.span(), problem))
+}
+
+fn same_as_lock_key(draft: &Draft) -> Option<Error> {
+    let (key, lock_keys) = (&draft.once_per.as_ref()?.displayed, draft.keys.as_ref()?);
+    let problem = "`once_per` has the template of a lock key: it must identify one request, as in \"debit:{customer}:{id}\", and a lock key is only for what several requests share, such as an account";
+    lock_keys
+        .has_template_of(key)
+        .then(|| Error::new(key.position(), problem))
+}
+
+/// Sets the defaults, which get the template's `position`. The runtime chooses `ttl` and `max_hold`, because they depend
+/// on each other and on the manager.
+pub(super) fn apply_defaults(options: &mut Options, seen: &[Ident], position: Span) {
+    options.once_per = Some(position);
+    if !has(seen, "remember") {
+        options.remember = Some(Time::Known(DEFAULT_REMEMBER, position));
+    }
+    if !has(seen, "wait") {
+        options.wait = Wait::AtMost(Time::Known(DEFAULT_WAIT, position));
+    }
+    if !has(seen, "redis") {
+        options.redis_optional = Some(position);
+    }
+    if !has(seen, "release") {
+        options.background = Some(position);
+    }
+}

@@ -1,0 +1,187 @@
+//! What the attribute's `once_per` derives from a function: the values in its key, its request, and its stored result.
+//!
+//! All three are compared with those of earlier releases, so their encodings must never change.
+
+use std::sync::Arc;
+
+use ciborium::Value;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::Remember;
+use super::outcome::codec::{Codec, fingerprint};
+use crate::manager::LockRequest;
+
+/// Collects the template's values and the parameters of one call.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct OncePer {
+    parameters: Vec<Value>,
+    /// Why the first parameter that failed to serialize did so.
+    request_error: Option<Arc<str>>,
+    /// Why the first invalid value cannot be part of the key.
+    key_error: Option<Arc<str>>,
+}
+
+impl OncePer {
+    /// Appends a parameter to the request.
+    pub fn parameter<T: RequestPart + ?Sized>(&mut self, name: &str, value: &T) {
+        match value.to_value() {
+            Ok(mut value) => {
+                remove_null_fields(&mut value);
+                self.parameters.push(value);
+            }
+            Err(error) => {
+                let reason = format!(
+                    "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`"
+                );
+                self.request_error.get_or_insert(reason.into());
+            }
+        }
+    }
+
+    /// Returns the text for a placeholder. It does not use `Display`, which can change without notice, for example when
+    /// an id becomes a newtype.
+    pub fn placeholder<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> String {
+        string_or_integer(value).unwrap_or_else(|| {
+            let reason = format!(
+                "`{{{name}}}` in `once_per` must serialize as a string or an integer; name one of its fields, or unwrap it before the call"
+            );
+            self.key_error.get_or_insert(reason.into());
+            format!("{{{name}}}")
+        })
+    }
+
+    /// Hashes the parameters like a tuple. Trailing `None`s are left out, so that a function can gain a parameter.
+    fn request_hash(&mut self) -> Result<Box<[u8]>, Arc<str>> {
+        if let Some(error) = self.request_error.take() {
+            return Err(error);
+        }
+        while self.parameters.last().is_some_and(Value::is_null) {
+            self.parameters.pop();
+        }
+        fingerprint(&self.parameters)
+    }
+}
+
+impl LockRequest<Remember> {
+    /// Implements the attribute's `once_per`.
+    #[doc(hidden)]
+    pub fn for_once_per(mut self, mut once: OncePer) -> Self {
+        if let Some(remember) = &mut self.options.remember {
+            remember.request_hash = Some(once.request_hash());
+            remember.key_error = once.key_error;
+            remember.is_once_per = true;
+        }
+        self
+    }
+}
+
+fn string_or_integer(value: &(impl Serialize + ?Sized)) -> Option<String> {
+    let json = serde_json::to_string(value).ok()?;
+    let digits = json.strip_prefix('-').unwrap_or(&json);
+    if digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        Some(json)
+    } else {
+        serde_json::from_str(&json).ok()
+    }
+}
+
+/// Removes the fields that are `None`, at any depth, so that a type can gain a field.
+fn remove_null_fields(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_null_fields),
+        Value::Tag(_, inner) => remove_null_fields(inner),
+        Value::Map(fields) => {
+            fields.retain(|(_, value)| !value.is_null());
+            for (_, value) in fields {
+                remove_null_fields(value);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// A parameter that a retry must repeat.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` must implement `Serialize`, so that a retry can be compared with the first request",
+    label = "with `once_per`, this parameter is part of the request",
+    note = "if the client does not send it, list it in the attribute, as in `ignore = [now, mailer]`"
+)]
+pub trait RequestPart {
+    /// Serializes the parameter.
+    ///
+    /// # Errors
+    ///
+    /// Returns the serializer's message.
+    fn to_value(&self) -> Result<Value, String>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize + ?Sized> RequestPart for T {
+    fn to_value(&self) -> Result<Value, String> {
+        Value::serialized(self).map_err(|error| error.to_string())
+    }
+}
+
+/// The return type of a function with `once_per`.
+#[diagnostic::on_unimplemented(
+    message = "a function with `once_per` cannot return `{Self}`",
+    label = "return `Result<Result<T, D>, E>`, where `T` and `D` implement `Serialize` and `Deserialize`",
+    note = "`Ok(Ok(value))` commits, `Ok(Err(reason))` declines and rolls back, and `Err(error)` lets a retry run again",
+    note = "a function that never declines can use `()` as `D`, or return `Result<(), E>` if it has no value either"
+)]
+pub trait Decides {
+    /// The `Ok` value.
+    type Value;
+    /// The form in which that value is stored.
+    type Stored;
+
+    /// Returns the codec for the stored result.
+    fn codec() -> Codec<Self::Value, Self::Stored>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T, D, E> Decides for Result<Result<T, D>, E>
+where
+    T: Serialize + DeserializeOwned,
+    D: Serialize + DeserializeOwned,
+{
+    type Value = Result<T, D>;
+    type Stored = Result<T, D>;
+
+    fn codec() -> Codec<Self::Value, Self::Stored> {
+        Codec::new(|value| value, |value| value).with_declines(Result::is_err)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<E> Decides for Result<(), E> {
+    type Value = ();
+    type Stored = Accepted;
+
+    fn codec() -> Codec<(), Accepted> {
+        Codec::new(|()| &Accepted, |Accepted| ())
+    }
+}
+
+/// The result of a function that never declines. It is stored like `Ok(())`, so that a later version can decline.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Accepted;
+
+impl Serialize for Accepted {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Ok::<(), ()>(()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Accepted {
+    /// Rejects a decline, which that later version may have stored before it was rolled back.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match Result::<(), ()>::deserialize(deserializer)? {
+            Ok(()) => Ok(Self),
+            Err(()) => Err(serde::de::Error::custom("the request was declined")),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! `once_per`: its stored format, its defaults, and its declines.
+
+mod advice;
+mod shapes;
+
+use super::*;
+use futures_util::future::BoxFuture;
+use lock_runtime::distributed_lock;
+use lock_tests::drivers::Driver;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use sqlx::{AnyPool, SqliteConnection, SqlitePool};
+
+/// The keys and the idempotency records in the table.
+async fn records(db: &SqlitePool) -> Vec<(String, String)> {
+    let all = "SELECT CAST(key AS TEXT), CAST(receipt AS TEXT) FROM lock_claims_v1 WHERE receipt IS NOT NULL ORDER BY key";
+    sqlx::query_as(all).fetch_all(db).await.unwrap()
+}
+
+/// The record for a request with this CBOR encoding.
+fn record(key: &str, request: &[u8], json: &str) -> (String, String) {
+    let hash = Sha256::digest(request);
+    (key.to_owned(), format!("1 result {hash:x} {json}"))
+}
+
+struct Sqlite;
+
+impl Driver for Sqlite {
+    type Pool = SqlitePool;
+
+    async fn pool(_: &str, _: u32) -> SqlitePool {
+        sqlite().await
+    }
+
+    fn execute(tx: &mut SqliteConnection, sql: String) -> BoxFuture<'_, Result<(), String>> {
+        let done = sqlx::Executor::execute(tx, &*sql.leak());
+        Box::pin(async { done.await.map(drop).map_err(|error| error.to_string()) })
+    }
+
+    fn nested(_: &mut SqliteConnection, _: String) -> BoxFuture<'_, Result<(), String>> {
+        unreachable!("these cases have no nested transaction")
+    }
+}
+
+#[tokio::test]
+async fn a_payment_in_sqlite_survives_retries_declines_and_edits() {
+    lock_tests::drivers::once_per::check_all::<Sqlite>(&sqlite().await.into()).await;
+}
+
+/// Deployed services compare these with their stored results, so no release may change them.
+#[tokio::test]
+async fn the_key_the_hash_and_the_json_are_fixed() {
+    #[derive(Serialize)]
+    struct Order {
+        note: Option<u8>,
+        items: Vec<Option<u8>>,
+        id: i128,
+    }
+
+    #[distributed_lock(once_per = "pay:{{{id}}}:{order.id}", database = db, transaction = _tx)]
+    async fn pay(
+        id: String,
+        db: SqlitePool,
+        coupon: Option<u8>,
+        order: Order,
+        tip: Option<u8>,
+    ) -> Result<Result<u8, String>, Error> {
+        Ok(coupon.ok_or("no coupon".to_owned()))
+    }
+    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    async fn event(db: SqlitePool, id: u128) -> Result<(), Error> {
+        Ok(())
+    }
+
+    let db = sqlite().await;
+    for (id, coupon) in [("é\"", Some(9)), ("b", None)] {
+        let order = Order {
+            note: None,
+            items: vec![None],
+            id: -2,
+        };
+        let paid = alone().scope(pay(id.to_owned(), db.clone(), coupon, order, None));
+        assert_eq!(paid.await.unwrap().ok(), coupon);
+    }
+    alone().scope(event(db.clone(), 1 << 64)).await.unwrap();
+
+    let order = b"\xa2\x62id\x21\x65items\x81\xf6".as_slice();
+    let expected = [
+        record(
+            "event:18446744073709551616",
+            b"\x81\xc2\x49\x01\0\0\0\0\0\0\0\0",
+            r#"{"Ok":null}"#,
+        ),
+        record(
+            "pay:{b}:-2",
+            &[b"\x83\x61b\xf6", order].concat(),
+            r#"{"Err":"no coupon"}"#,
+        ),
+        record(
+            "pay:{é\"}:-2",
+            &[b"\x83\x63\xc3\xa9\"\x09", order].concat(),
+            r#"{"Ok":9}"#,
+        ),
+    ];
+    assert_eq!(records(&db).await, expected);
+}
+
+#[tokio::test]
+async fn a_function_can_gain_a_decline_which_its_earlier_version_does_not_take_for_a_success() {
+    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    async fn old(db: SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    async fn new(db: SqlitePool, id: u8) -> Result<Result<(), ()>, Error> {
+        Ok(Err(()))
+    }
+
+    let db = sqlite().await;
+    alone().scope(old(db.clone(), 1)).await.unwrap();
+    assert_eq!(alone().scope(new(db.clone(), 1)).await.unwrap(), Ok(()));
+
+    assert_eq!(alone().scope(new(db.clone(), 2)).await.unwrap(), Err(()));
+    let error = lock_error(alone().scope(old(db, 2)).await);
+    assert!(matches!(error, LockError::Unreadable { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn by_default_it_runs_without_redis_pauses_for_four_seconds_and_remembers_for_a_year() {
+    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
+    async fn pay(db: PgPool, id: u8) -> Result<Result<String, ()>, Error> {
+        let pause = sqlx::query_scalar("SHOW idle_in_transaction_session_timeout");
+        Ok(Ok(pause.fetch_one(tx).await?))
+    }
+
+    let (postgres, db) = start().await;
+    let pause = LockManager::unavailable().scope(pay(db, 1)).await;
+    assert_eq!(pause.unwrap().unwrap(), "4s");
+    let days = "SELECT round((receipt_ends_ms / 1000 - extract(epoch FROM now())) / 86400) FROM lock_claims_v1";
+    assert_eq!(postgres.query(days), "365");
+}
+
+/// Sends the statements one by one, ignores their errors, and declines.
+#[distributed_lock(once_per = "pay:{id}", ignore = [sql], ttl = "30s", database = db, transaction = tx)]
+async fn decline(db: AnyPool, id: u8, sql: &'static str) -> Result<Result<(), ()>, Error> {
+    for statement in sql.split("; ") {
+        drop(sqlx::Executor::execute(&mut *tx, statement).await);
+    }
+    Ok(Err(()))
+}
+
+async fn any(url: &str) -> AnyPool {
+    sqlx::any::install_default_drivers();
+    let db = AnyPool::connect(url).await.unwrap();
+    create_table(&db).await.unwrap();
+    db
+}
+
+#[tokio::test]
+async fn a_decline_after_an_early_commit_leaves_the_key_in_doubt() {
+    let (postgres, _) = start().await;
+    let db = any(&postgres.url()).await;
+    let call = |id, sql| alone().scope(decline(db.clone(), id, sql));
+
+    let error = lock_error(call(1, "INSERT INTO ledger DEFAULT VALUES; COMMIT").await);
+    assert!(error.to_string().contains("ended early"), "{error}");
+    let retry = lock_error(call(1, "SELECT 1").await);
+    assert!(matches!(retry, LockError::InDoubt { .. }), "{retry}");
+
+    let error = lock_error(call(2, "COMMIT; BEGIN").await);
+    assert!(error.to_string().contains("ended early"), "{error}");
+}
+
+#[tokio::test]
+async fn a_decline_after_an_early_end_in_sqlite_is_not_stored() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = any(&format!(
+        "sqlite://{}/db?mode=rwc",
+        directory.path().display()
+    ))
+    .await;
+
+    let rolls_back = "INSERT OR ROLLBACK INTO lock_claims_v1 SELECT * FROM lock_claims_v1";
+    for (id, sql) in [(1, rolls_back), (2, "COMMIT")] {
+        let error = lock_error(alone().scope(decline(db.clone(), id, sql)).await);
+        assert!(error.to_string().contains("ended early"), "{error}");
+    }
+    let stored = sqlx::query_scalar::<_, i64>("SELECT count(receipt) FROM lock_claims_v1");
+    assert_eq!(stored.fetch_one(&db).await.unwrap(), 0);
+}
