@@ -2,6 +2,9 @@
 //!
 //! Run it with `cargo bench --package lock-benches --bench payments --features sqlx`.
 
+#[path = "payments/overload.rs"]
+mod overload;
+
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -36,16 +39,18 @@ enum Way {
     TwoAttributes,
     Optional,
     Background,
+    OncePer,
     CheckedPlainSql,
     CheckedWithKey,
     CheckedWithoutKey,
 }
 
-const WAYS: [(Way, &str); 4] = [
+const WAYS: [(Way, &str); 5] = [
     (Way::PlainSql, "plain SQL"),
     (Way::TwoAttributes, "two attributes"),
     (Way::Optional, "`redis = optional`"),
     (Way::Background, "and `release = background`"),
+    (Way::OncePer, "`once_per`"),
 ];
 
 /// The ways to run [`checked_debit`].
@@ -122,6 +127,12 @@ async fn background(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+    transaction = tx)]
+async fn once_per(shop: Shop, account: i64, id: i64) -> Result<Result<i64, ()>, Error> {
+    debit(tx, READ, account, id).await.map(Ok)
+}
+
 #[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
     manager = shop.locks, database = shop.db, transaction = tx, redis = optional)]
 async fn with_account_key(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
@@ -150,6 +161,7 @@ async fn customer(
             Way::TwoAttributes => two_attributes(shop, account, id).await?,
             Way::Optional => optional(shop, account, id).await?,
             Way::Background => background(shop, account, id).await?,
+            Way::OncePer => once_per(shop, account, id).await?.unwrap_or_default(),
             Way::CheckedWithKey => with_account_key(shop, account, id).await?,
             Way::CheckedWithoutKey => without_account_key(shop, account, id).await?,
         };
@@ -222,7 +234,7 @@ async fn rates(
 }
 
 async fn longest_waits(shops: &[Shop]) -> Result<(), Error> {
-    let mut longest = [Duration::ZERO; 3];
+    let mut longest = [Duration::ZERO; WAYS.len() - 1];
     for _ in 0..ROUNDS {
         for (longest, (way, _)) in longest.iter_mut().zip(&WAYS[1..]) {
             let times = turn(shops, *way, 8, 1).await?;
@@ -272,6 +284,7 @@ async fn main() -> Result<(), Error> {
     }
     rates(&shops[0], &CHECKED_WAYS, 64, 1).await?;
     longest_waits(&shops).await?;
+    overload::compare(&shops[0].locks, &database).await?;
     let is_balanced =
         "SELECT (SELECT sum(1000000000 - cents) FROM accounts) = (SELECT count(*) FROM ledger)";
     assert_eq!(postgres.query(is_balanced), "t", "an update was lost");
