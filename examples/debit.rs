@@ -7,7 +7,7 @@
 //! cargo add lock-runtime --git "$REPOSITORY" --features remember,sqlx-08
 //! cargo add tokio --features macros,rt-multi-thread,time
 //! cargo add sqlx@0.8 --no-default-features --features runtime-tokio,sqlite
-//! cargo add anyhow tracing-subscriber
+//! cargo add anyhow serde tracing-subscriber --features serde/derive
 //! ```
 
 use std::{env, time::Duration};
@@ -24,46 +24,45 @@ const SCHEMA: &str = "
     CREATE TABLE debits (
         customer INTEGER NOT NULL,
         idempotency_key TEXT NOT NULL,
-        paid BOOLEAN NOT NULL,
         PRIMARY KEY (customer, idempotency_key)
     );
     INSERT INTO accounts VALUES (7, 1000);
 ";
 
-/// Returns `false` if the balance is too low. The client repeats `id` with each retry.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+enum Declined {
+    LowBalance,
+}
+
+/// The client repeats `id` with each retry.
 #[distributed_lock(
-    key = "account:{customer}",                // one debit per account at a time
-    idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
-    remember = "365d",
-    request = &(&id, cents),                   // rejects the result of another id or amount
+    key = "account:{customer}",         // one debit per account at a time
+    once_per = "debit:{customer}:{id}", // a retry gets the first result
     database = db,
-    transaction = tx,                          // the result commits with the writes
-    redis = optional,                          // row locks take over if Redis is down
-    ttl = "8s",
-    wait = "5s",
-    max_hold = "30s",                          // frees the lock if the database stops responding
+    transaction = tx,
 )]
 async fn debit(
     db: SqlitePool,
     customer: i64,
     id: IdempotencyKey,
     cents: u32,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Result<(), Declined>> {
+    query("INSERT INTO debits (customer, idempotency_key) VALUES ($1, $2)")
+        .bind(customer)
+        .bind(id.as_str())
+        .execute(&mut *tx)
+        .await?;
+
     let update = query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")
         .bind(customer)
         .bind(i64::from(cents))
         .execute(&mut *tx)
         .await?;
-    let paid = update.rows_affected() == 1;
+    if update.rows_affected() == 0 {
+        return Ok(Err(Declined::LowBalance));
+    }
 
-    query("INSERT INTO debits (customer, idempotency_key, paid) VALUES ($1, $2, $3)")
-        .bind(customer)
-        .bind(id.as_str())
-        .bind(paid)
-        .execute(&mut *tx)
-        .await?;
-
-    Ok(paid)
+    Ok(Ok(()))
 }
 
 #[tokio::main]
@@ -86,11 +85,11 @@ async fn main() -> anyhow::Result<()> {
         ("its retry", "a"),
         ("another purchase", "b"),
     ] {
-        let paid = debit(db.clone(), 7, id.parse()?, 600).await?;
+        let outcome = debit(db.clone(), 7, id.parse()?, 600).await?;
         let balance: i64 = query_scalar("SELECT cents FROM accounts WHERE id = 7")
             .fetch_one(&db)
             .await?;
-        println!("{request}: paid={paid}, balance={balance}");
+        println!("{request}: {outcome:?}, balance={balance}");
     }
 
     locks.shutdown(Duration::from_secs(20)).await;

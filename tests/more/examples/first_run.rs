@@ -73,9 +73,9 @@ async fn on_redis_none_warns() {
 async fn the_debit_is_not_repeated_by_its_retry() {
     let (output, _) = run("debit", "another purchase", None).await;
     let expected = [
-        "a purchase: paid=true, balance=400",
-        "its retry: paid=true, balance=400",
-        "another purchase: paid=false, balance=400",
+        "a purchase: Ok(()), balance=400",
+        "its retry: Ok(()), balance=400",
+        "another purchase: Err(LowBalance), balance=400",
     ];
     assert!(output.lines().eq(expected), "{output}");
 }

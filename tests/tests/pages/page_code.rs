@@ -3,7 +3,7 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 7] = [
+const EXCERPTS: [(&str, &[&str]); 8] = [
     (
         "docs/guide/shutdown.md",
         &[
@@ -27,6 +27,10 @@ const EXCERPTS: [(&str, &[&str]); 7] = [
             "tests/more/transactions/recipes/transfer.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],
+    ),
+    (
+        "docs/reference/stored-results.md",
+        &["tests/more/transactions/recipes/long_debit.rs"],
     ),
     (
         "docs/operations/rollouts.md",
@@ -123,7 +127,7 @@ fn every_printed_transaction_and_job_has_a_time_limit() {
             if kinds.iter().any(|kind| arguments.contains(kind)) {
                 count += 1;
                 assert!(
-                    arguments.contains("max_hold ="),
+                    arguments.contains("max_hold =") || arguments.contains("once_per ="),
                     "{}: {arguments}",
                     path.display()
                 );

@@ -4,7 +4,7 @@ pub(super) mod pay {
     include!("debit.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        assert!(debit(db, 7, "a".parse()?, 5).await?);
+        assert!(debit(db, 7, "a".parse()?, 5).await?.is_ok());
         Ok(())
     }
 }
@@ -32,6 +32,9 @@ pub(super) mod webhook {
 }
 
 pub(super) mod transfer {
+    use lock_runtime::{IdempotencyKey, distributed_lock};
+    use sqlx::{PgPool, query};
+
     include!("transfer.rs");
 
     pub(crate) async fn send(
@@ -41,7 +44,7 @@ pub(super) mod transfer {
         to: i64,
         cents: u32,
     ) -> anyhow::Result<bool> {
-        transfer(db, id.parse()?, from, to, cents).await
+        Ok(transfer(db, id.parse()?, from, to, cents).await?.is_ok())
     }
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {

@@ -46,7 +46,7 @@ impl Service {
         db: &PgPool,
     ) -> (TcpStream, sqlx::PgTransaction<'static>) {
         let mut gate = db.begin().await.unwrap();
-        sqlx::raw_sql("LOCK debits IN SHARE MODE")
+        sqlx::raw_sql("LOCK accounts IN SHARE MODE")
             .execute(&mut *gate)
             .await
             .unwrap();

@@ -6,6 +6,7 @@ mod drivers;
 mod erasure;
 mod extension;
 mod handler;
+mod long_form;
 mod once;
 mod refusal;
 mod relay;
@@ -132,7 +133,7 @@ mod debits {
         loop {
             let call = debit(db.clone(), 7, client_key(key), 30);
             match locks.scope(call).await {
-                Ok(paid) => return paid,
+                Ok(outcome) => return outcome.is_ok(),
                 Err(error) => assert!(std::time::Instant::now() < deadline, "{error}"),
             }
         }
@@ -151,17 +152,17 @@ mod debits {
     }
 
     #[tokio::test]
-    async fn a_retry_never_gets_the_opposite_result() {
+    async fn a_paid_request_is_never_declined_and_a_decline_outlasts_a_top_up() {
         let (postgres, db) = account_with_100_cents().await;
         let call =
             |prefix, key| with_prefix(prefix).scope(debit(db.clone(), 7, client_key(key), 60));
-        assert!(call("", 1).await.unwrap());
-        assert!(!call("", 2).await.unwrap());
-        let is_duplicate = |error: anyhow::Error| error.to_string().contains("unique constraint");
-        assert!(call("shop:", 1).await.is_err_and(is_duplicate));
+        assert!(call("", 1).await.unwrap().is_ok());
+        assert!(call("", 2).await.unwrap().is_err());
+        let without_result = call("shop:", 1).await.unwrap_err();
+        assert!(without_result.to_string().contains("unique constraint"));
+
         postgres.query("UPDATE accounts SET cents = 500");
-        assert!(!call("", 2).await.unwrap());
-        assert!(call("shop:", 2).await.is_err_and(is_duplicate));
+        assert!(call("", 2).await.unwrap().is_err());
         assert_eq!(postgres.query(BALANCE), "500");
     }
 }

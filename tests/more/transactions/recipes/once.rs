@@ -20,7 +20,7 @@ async fn shop() -> (Postgres, PgPool) {
         // The printed unique constraints would hide a second commit.
         "invoice_payments (payment text, invoice bigint)",
         "transfer_requests (sender bigint, id text)",
-        "debits (customer bigint, idempotency_key text, paid boolean)",
+        "debits (customer bigint, idempotency_key text)",
         "invoices AS SELECT 1::bigint AS id, 0::bigint AS paid",
         "accounts AS SELECT unnest(ARRAY[1, 2, 7])::bigint AS id, 100::bigint AS cents",
     ] {
@@ -48,7 +48,7 @@ async fn ended(calls: [Call; 3]) -> Vec<anyhow::Error> {
 /// Each body will wait at its last statement, until the returned transaction ends. The transfer has then debited its sender.
 async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
     let mut gate = db.begin().await.unwrap();
-    let close = "LOCK debits, invoices IN SHARE MODE; SELECT FROM accounts WHERE id = 2 FOR UPDATE";
+    let close = "LOCK invoices IN SHARE MODE; SELECT FROM accounts WHERE id IN (2, 7) FOR UPDATE";
     sqlx::raw_sql(close).execute(&mut *gate).await.unwrap();
     gate
 }

@@ -32,10 +32,9 @@ async fn purchase(
     id: IdempotencyKey,
     Json(order): Json<Order>,
 ) -> Result<StatusCode, AppError> {
-    if debit(db, customer, id, order.cents).await? {
-        Ok(StatusCode::OK)
-    } else {
-        Ok(StatusCode::PAYMENT_REQUIRED)
+    match debit(db, customer, id, order.cents).await? {
+        Ok(()) => Ok(StatusCode::OK),
+        Err(Declined::LowBalance) => Ok(StatusCode::PAYMENT_REQUIRED),
     }
 }
 

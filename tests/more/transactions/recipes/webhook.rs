@@ -1,17 +1,6 @@
 use lock_runtime::distributed_lock;
 
-#[distributed_lock(
-    idempotency_key = "event:{id}",
-    ttl = "8s",
-    wait = "5s",
-    max_hold = "30s",
-    remember = "30d",
-    request = &invoice,
-    name = "webhook",
-    database = db,
-    transaction = tx,
-    redis = optional,
-)]
+#[distributed_lock(once_per = "event:{id}", remember = "30d", database = db, transaction = tx)]
 async fn on_invoice_paid(
     db: sqlx::PgPool,
     id: String,

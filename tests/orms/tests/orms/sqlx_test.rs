@@ -1,6 +1,9 @@
-//! The test of `docs/guide/payments.md`, with that page's `debit`. `main.rs` runs it with a server.
+//! The test of `docs/guide/payments.md`, with that page's `debit` and handler. `main.rs` runs it with a server.
+
+#![expect(dead_code, reason = "the test needs neither the router nor its own pool")]
 
 include!("../../../more/transactions/recipes/debit.rs");
+include!("../../../more/transactions/recipes/purchase.rs");
 
 use lock_runtime::LockManager;
 
@@ -11,15 +14,17 @@ async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
         .execute(&db)
         .await?;
 
-    // Each call has its own manager, which simulates another replica.
-    let pay = async |id: &str| {
-        let locks = LockManager::in_memory();
-        locks.scope(debit(db.clone(), 7, id.parse()?, 50)).await
+    // Each request has its own manager, which simulates another replica.
+    let status = async |id: &str| {
+        let (customer, order) = (Extension(Customer(7)), Json(Order { cents: 50 }));
+        let request = purchase(State(db.clone()), customer, id.parse()?, order);
+        let response = LockManager::in_memory().scope(request).await;
+        anyhow::Ok(response.into_response().status())
     };
 
-    assert!(pay("a").await?);
-    assert!(pay("a").await?, "a retry gets the first result");
-    assert!(pay("b").await?, "the retry has cost nothing");
-    assert!(!pay("c").await?, "the account is empty");
+    assert_eq!(status("a").await?, 200);
+    assert_eq!(status("a").await?, 200, "a retry gets the first result");
+    assert_eq!(status("b").await?, 200, "the retry has cost nothing");
+    assert_eq!(status("c").await?, 402, "the account is empty");
     Ok(())
 }

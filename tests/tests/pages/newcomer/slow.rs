@@ -316,7 +316,7 @@ async fn assert_log_crate_gets_errors(project: &Project) {
 const TWO_PURCHASES: &str = r#"
     async fn buy(key: u128) -> anyhow::Result<bool> {
         let db = open_database(&std::env::var("DATABASE_URL")?).await?;
-        debit(db, 7, key.to_string().parse()?, 500).await
+        debit(db, 7, key.to_string().parse()?, 500).await.map(|it| it.is_ok())
     }
 
     #[tokio::main]
@@ -337,7 +337,7 @@ async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
     let (project, source) = readme("payment", "A payment");
     let setup = block("docs/guide/transactions.md", "Set up the database", "rust");
     let tables = block("docs/guide/payments.md", "Work in your database", "sql");
-    // The compiler rejects this mistake for an `IdempotencyKey`, so only `request` protects other types.
+    // The compiler rejects this mistake for an `IdempotencyKey`, so only the compared parameters protect other types.
     let without_braces = replaced(&source, "debit:{customer}:{id}", "debit:{customer}:id");
     let without_braces = replaced(&without_braces, "id: IdempotencyKey", "id: String");
     let without_braces = replaced(&without_braces, "IdempotencyKey, ", "");
