@@ -99,11 +99,23 @@ pub(super) fn check(draft: &Draft, seen: &[Ident]) -> Vec<Error> {
     [
         without_transaction(seen),
         same_as_lock_key(draft),
+        ignored_placeholder(draft),
         max_hold_below_ttl(draft.ttl.as_ref(), &draft.options),
     ]
     .into_iter()
     .flatten()
     .collect()
+}
+
+/// Rejects an ignored parameter that is a placeholder. Its fields can be placeholders, because only the others may differ.
+fn ignored_placeholder(draft: &Draft) -> Option<Error> {
+    let placeholders = &draft.once_per.as_ref()?.placeholders;
+    let mut ignored = draft.options.ignore.iter();
+    let name = ignored.find(|name| placeholders.contains(&name.unraw().to_string()))?;
+    let problem = format!(
+        "`{name}` is in the template of `once_per`, so a retry with another value would be a new request: remove it from the template if it can differ between retries, and otherwise from `ignore`"
+    );
+    Some(Error::new(name.span(), problem))
 }
 
 fn without_transaction(seen: &[Ident]) -> Option<Error> {

@@ -14,6 +14,8 @@ pub(crate) struct SerializedKey {
     pub(crate) serialized: Key,
     /// The same template as an ordinary key, for comparing it with the lock keys.
     pub(crate) displayed: Key,
+    /// The text of each placeholder, such as `id` or `order.id`.
+    pub(crate) placeholders: Vec<String>,
 }
 
 impl SerializedKey {
@@ -39,12 +41,14 @@ impl SerializedKey {
 
         let mut format = String::new();
         let mut arguments = Vec::new();
+        let mut placeholders = Vec::new();
         for piece in &pieces {
             match piece {
                 Piece::Text(text) => format.push_str(&escaped(text)),
                 Piece::Placeholder { value, spec: "" } => {
                     format.push_str("{}");
                     arguments.push(argument(value, literal.span())?);
+                    placeholders.push(value.trim().trim_start_matches("r#").to_owned());
                 }
                 Piece::Placeholder { value, spec } => {
                     let problem = format!(
@@ -58,6 +62,7 @@ impl SerializedKey {
         Ok(Self {
             serialized: Key::Format(LitStr::new(&format, literal.span()), arguments, variables),
             displayed: super::template(literal.clone(), COMPUTE_FIRST)?,
+            placeholders,
         })
     }
 }

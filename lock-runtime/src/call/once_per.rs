@@ -2,6 +2,8 @@
 //!
 //! All three are compared with those of earlier releases, so their encodings must never change.
 
+mod without_nones;
+
 use std::sync::Arc;
 
 use ciborium::Value;
@@ -11,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::Remember;
 use super::outcome::codec::{Codec, fingerprint};
 use crate::manager::LockRequest;
+use without_nones::WithoutNones;
 
 /// Collects the template's values and the parameters of one call.
 #[derive(Debug, Default)]
@@ -27,10 +30,7 @@ impl OncePer {
     /// Appends a parameter to the request.
     pub fn parameter<T: RequestPart + ?Sized>(&mut self, name: &str, value: &T) {
         match value.to_value() {
-            Ok(mut value) => {
-                remove_null_fields(&mut value);
-                self.parameters.push(value);
-            }
+            Ok(value) => self.parameters.push(value),
             Err(error) => {
                 let reason = format!(
                     "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`"
@@ -87,21 +87,6 @@ fn string_or_integer(value: &(impl Serialize + ?Sized)) -> Option<String> {
     }
 }
 
-/// Removes the fields that are `None`, at any depth, so that a type can gain a field.
-fn remove_null_fields(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(remove_null_fields),
-        Value::Tag(_, inner) => remove_null_fields(inner),
-        Value::Map(fields) => {
-            fields.retain(|(_, value)| !value.is_null());
-            for (_, value) in fields {
-                remove_null_fields(value);
-            }
-        }
-        _ => {}
-    }
-}
-
 /// A parameter that a retry must repeat.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` must implement `Serialize`, so that a retry can be compared with the first request",
@@ -109,7 +94,7 @@ fn remove_null_fields(value: &mut Value) {
     note = "if the client does not send it, list it in the attribute, as in `ignore = [now, mailer]`"
 )]
 pub trait RequestPart {
-    /// Serializes the parameter.
+    /// Serializes the parameter without its `None` fields.
     ///
     /// # Errors
     ///
@@ -120,7 +105,7 @@ pub trait RequestPart {
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + ?Sized> RequestPart for T {
     fn to_value(&self) -> Result<Value, String> {
-        Value::serialized(self).map_err(|error| error.to_string())
+        Value::serialized(&WithoutNones(self)).map_err(|error| error.to_string())
     }
 }
 

@@ -40,4 +40,7 @@ async fn only_ignore(now: u64) -> Done {
     Ok(())
 }
 
+#[distributed_lock(once_per = "pay:{id}:{now}", ignore = [now], database = db, transaction = tx)]
+async fn ignored_placeholder(db: Pool, id: u64, now: u64) -> Done {}
+
 fn main() {}

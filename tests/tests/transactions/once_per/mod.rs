@@ -10,6 +10,7 @@ use lock_tests::drivers::Driver;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sqlx::{AnyPool, SqliteConnection, SqlitePool};
+use std::collections::BTreeMap;
 
 /// The keys and the idempotency records in the table.
 async fn records(db: &SqlitePool) -> Vec<(String, String)> {
@@ -103,6 +104,55 @@ async fn the_key_the_hash_and_the_json_are_fixed() {
         ),
     ];
     assert_eq!(records(&db).await, expected);
+}
+
+#[tokio::test]
+async fn only_the_none_fields_of_structs_are_left_out() {
+    #[derive(Serialize)]
+    struct Newtype(Option<Box<Action>>);
+    #[derive(Serialize)]
+    enum Action {
+        Capture(Option<u8>),
+        Refund(Option<u8>),
+        Old {
+            cents: u8,
+        },
+        #[serde(rename = "Old")]
+        New {
+            note: Option<u8>,
+            cents: u8,
+        },
+        Pair(u8, Newtype),
+        Patch(BTreeMap<u8, Vec<Action>>),
+        Json(serde_json::Value),
+    }
+    use Action::*;
+
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = _tx)]
+    async fn pay(db: SqlitePool, id: u8, action: Action) -> Result<(), Error> {
+        Ok(())
+    }
+
+    let nested = |action| {
+        let pair = Pair(1, Newtype(Some(Box::new(action))));
+        Patch([(1, vec![pair])].into())
+    };
+    let json = |text: &str| Json(text.parse().unwrap());
+    let (cents, db) = (5, sqlite().await);
+    let new = |note| nested(New { note, cents });
+    for (id, first, retry, is_same) in [
+        (1, nested(Old { cents }), new(None), true),
+        (2, nested(Old { cents }), new(Some(0)), false),
+        (3, Capture(None), Refund(None), false),
+        (4, json(r#"{"a":null}"#), json(r#"{"b":null}"#), false),
+    ] {
+        alone().scope(pay(db.clone(), id, first)).await.unwrap();
+        match alone().scope(pay(db.clone(), id, retry)).await {
+            Ok(()) => assert!(is_same, "{id}"),
+            Err(Error::Lock(LockError::Conflict { .. })) => assert!(!is_same, "{id}"),
+            Err(error) => panic!("{error:?}"),
+        }
+    }
 }
 
 #[tokio::test]
