@@ -1,6 +1,9 @@
 //! The test of `docs/guide/payments.md`, with that page's `debit` and handler. `main.rs` runs it with a server.
 
-#![expect(dead_code, reason = "the test needs neither the router nor its own pool")]
+#![expect(
+    dead_code,
+    reason = "the test needs neither the router nor its own pool"
+)]
 
 include!("../../../more/transactions/recipes/debit.rs");
 include!("../../../more/transactions/recipes/purchase.rs");
