@@ -107,7 +107,8 @@ pub(super) fn check(draft: &Draft, seen: &[Ident]) -> Vec<Error> {
     .collect()
 }
 
-/// Rejects an ignored parameter that is a placeholder. Its fields can be placeholders, because only the others may differ.
+/// Rejects an ignored parameter that the template uses whole. `{event.id}` is allowed, because an event's other fields
+/// can change between deliveries.
 fn ignored_placeholder(draft: &Draft) -> Option<Error> {
     let placeholders = &draft.once_per.as_ref()?.placeholders;
     let mut ignored = draft.options.ignore.iter();

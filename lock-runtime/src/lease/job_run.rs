@@ -50,8 +50,8 @@ impl LeaseInner {
         is_takeover.store(!has_succeeded, Ordering::Release);
     }
 
-    /// Records that this lease has reported a shutdown. That concerns the job nearest to the lease, and the one nearest
-    /// to the calling code, which may have been given the lease of an enclosing function.
+    /// Records that a job has seen the shutdown. This marks the innermost job around this lease, and the innermost job
+    /// around the caller. The two differ if an inner job polls the lease of an enclosing function.
     pub(super) fn record_seen_shutdown(&self) {
         let running = current::innermost();
         let around_caller = running.as_ref().and_then(|lease| lease.jobs().next());

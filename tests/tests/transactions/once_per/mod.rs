@@ -156,6 +156,25 @@ async fn only_the_none_fields_of_structs_are_left_out() {
 }
 
 #[tokio::test]
+async fn an_ignored_parameter_can_supply_a_field_of_the_key() {
+    struct Event {
+        id: u8,
+        delivery: u8,
+    }
+
+    #[distributed_lock(once_per = "event:{event.id}", ignore = [event], ttl = "30s", database = db, transaction = _tx)]
+    async fn handle(db: SqlitePool, event: Event) -> Result<Result<u8, ()>, Error> {
+        Ok(Ok(event.delivery))
+    }
+
+    let db = sqlite().await;
+    for (id, delivery, first_delivery) in [(1, 1, 1), (1, 2, 1), (2, 3, 3)] {
+        let handled = alone().scope(handle(db.clone(), Event { id, delivery }));
+        assert_eq!(handled.await.unwrap(), Ok(first_delivery));
+    }
+}
+
+#[tokio::test]
 async fn a_function_can_gain_a_decline_which_its_earlier_version_does_not_take_for_a_success() {
     #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
     async fn old(db: SqlitePool, id: u8) -> Result<(), Error> {
@@ -204,6 +223,21 @@ async fn any(url: &str) -> AnyPool {
     let db = AnyPool::connect(url).await.unwrap();
     create_table(&db).await.unwrap();
     db
+}
+
+#[tokio::test]
+async fn a_decline_after_a_failed_statement_is_not_stored() {
+    let (postgres, _) = start().await;
+    let db = any(&postgres.url()).await;
+
+    let error = lock_error(alone().scope(decline(db, 1, "SELECT 1 / 0")).await);
+
+    assert!(
+        matches!(error, LockError::TransactionRefused { .. }),
+        "{error}"
+    );
+    let stored = "SELECT count(receipt) FROM lock_claims_v1";
+    assert_eq!(postgres.query(stored), "0");
 }
 
 #[tokio::test]
