@@ -67,7 +67,7 @@ async fn run() -> Result<ExitCode> {
     let is_right = books::check(&db, ORDERS).await?;
     db.close().await;
     let hint = if has_attribute {
-        "The attribute is in examples/demos/crash/seller.rs. Now compare this with --without-attribute."
+        "The attribute is in examples/crash/seller.rs. Now compare this with --without-attribute."
     } else {
         "A transaction has undone the half payment. But it cannot tell a retry from a new order."
     };

@@ -3,13 +3,13 @@
 //! Run them with `cargo nextest`, which starts a new process for each test. Some tests change the whole process, such
 //! as its log.
 //!
-//! All other tests are in `tests/more`. There are only two programs, because many small ones take minutes longer to build.
+//! All other tests are in `tests/extended`. There are only two programs, because many small ones take minutes longer to build.
 
 mod calls;
+mod docs;
 mod harness;
 mod jobs;
 mod lease;
-mod pages;
 mod payments;
 mod quorum;
 mod transactions;

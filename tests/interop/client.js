@@ -1,5 +1,5 @@
 // Locks with a JavaScript library. Reads one command per line from standard input, and prints one line for each result.
-// The tests in tests/more/deploy/interop start it.
+// The tests in tests/extended/deploy/interop start it.
 //
 // client.js redlock PORT...    node-redlock 4 with ioredis
 // client.js redlock-5 PORT...  node-redlock 5 with ioredis

@@ -1,6 +1,6 @@
 """Locks with a Python library. Reads one command per line from standard input, and prints one line for each result.
 
-The tests in tests/more/deploy/interop start it.
+The tests in tests/extended/deploy/interop start it.
 
 client.py redis PORT       the Lock of redis-py, with one node
 client.py pottery PORT...  the Redlock of pottery, with several nodes

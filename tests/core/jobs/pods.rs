@@ -5,23 +5,23 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep};
 
-pub(super) const SECOND: Duration = Duration::from_secs(1);
-pub(super) const MINUTE: Duration = Duration::from_secs(60);
-pub(super) const HOUR: Duration = Duration::from_secs(3600);
-pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 thread_local! {
     static NODE: NodeSpec = memory();
     static CLOCK: Cell<(SystemTime, Instant)> = Cell::new((time("01 00:00"), Instant::now()));
     static BEGUN: RefCell<Vec<String>> = RefCell::default();
-    pub(super) static SUCCESSES: Cell<u32> = const { Cell::new(0) };
-    pub(super) static TAKES: Cell<Duration> = const { Cell::new(SECOND) };
+    pub(crate) static SUCCESSES: Cell<u32> = const { Cell::new(0) };
+    pub(crate) static TAKES: Cell<Duration> = const { Cell::new(SECOND) };
     /// So many of the next runs panic.
-    pub(super) static PANICS: Cell<u32> = const { Cell::new(0) };
+    pub(crate) static PANICS: Cell<u32> = const { Cell::new(0) };
 }
 
 /// A day of January 2025 and a time in UTC, such as `02 03:00`.
-pub(super) fn time(text: &str) -> SystemTime {
+pub(crate) fn time(text: &str) -> SystemTime {
     humantime::parse_rfc3339_weak(&format!("2025-01-{text}:00")).expect("a time")
 }
 
@@ -30,15 +30,15 @@ fn now() -> SystemTime {
     wall + at.elapsed()
 }
 
-pub(super) fn set_clock(to: SystemTime) {
+pub(crate) fn set_clock(to: SystemTime) {
     CLOCK.set((to, Instant::now()));
 }
 
-pub(super) async fn until(text: &str) {
+pub(crate) async fn until(text: &str) {
     sleep(time(text).duration_since(now()).expect("a later time")).await;
 }
 
-pub(super) fn pod() -> LockManager {
+pub(crate) fn pod() -> LockManager {
     LockManager::builder()
         .node(NODE.with(Clone::clone))
         .wall_clock(now)
@@ -46,7 +46,7 @@ pub(super) fn pod() -> LockManager {
         .expect("valid")
 }
 
-pub(super) fn start<T>(main: impl Fn(&LockManager) -> T) -> [LockManager; 2] {
+pub(crate) fn start<T>(main: impl Fn(&LockManager) -> T) -> [LockManager; 2] {
     [(); 2].map(|()| {
         let locks = pod();
         main(&locks);
@@ -54,11 +54,11 @@ pub(super) fn start<T>(main: impl Fn(&LockManager) -> T) -> [LockManager; 2] {
     })
 }
 
-pub(super) async fn stop([one, other]: [LockManager; 2]) {
+pub(crate) async fn stop([one, other]: [LockManager; 2]) {
     tokio::join!(one.shutdown(SECOND * 25), other.shutdown(SECOND * 25));
 }
 
-pub(super) async fn work() {
+pub(crate) async fn work() {
     let began = humantime::format_rfc3339(now()).to_string()[8..16].replace('T', " ");
     BEGUN.with_borrow_mut(|begun| begun.push(began));
     if PANICS.replace(PANICS.get().saturating_sub(1)) > 0 {
@@ -69,12 +69,12 @@ pub(super) async fn work() {
 }
 
 /// When runs have begun, since the last call of this function.
-pub(super) fn begun() -> Vec<String> {
+pub(crate) fn begun() -> Vec<String> {
     BEGUN.take()
 }
 
 /// The lines of the log that contain this text.
-pub(super) fn logged(text: &str) -> Vec<String> {
+pub(crate) fn logged(text: &str) -> Vec<String> {
     lock_tests::logs::captured()
         .lines()
         .filter(|line| line.contains(text))

@@ -9,6 +9,6 @@ mod inside_others;
 mod late_start;
 mod pause;
 mod renewal;
-mod shutdown;
+pub(crate) mod shutdown;
 mod ttl_and_wait;
 mod vanished;

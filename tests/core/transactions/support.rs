@@ -1,17 +1,17 @@
 //! A ledger in a real database. Both test programs include this file.
 
-pub(super) use lock_runtime::transaction::create_table;
-pub(super) use lock_runtime::{LockError, LockManager};
-pub(super) use lock_tests::Postgres;
-pub(super) use sqlx::PgPool;
-pub(super) use sqlx::postgres::PgPoolOptions;
-pub(super) use std::time::Duration;
+pub(crate) use lock_runtime::transaction::create_table;
+pub(crate) use lock_runtime::{LockError, LockManager};
+pub(crate) use lock_tests::Postgres;
+pub(crate) use sqlx::PgPool;
+pub(crate) use sqlx::postgres::PgPoolOptions;
+pub(crate) use std::time::Duration;
 
-pub(super) const TTL: Duration = Duration::from_secs(30);
-pub(super) const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const TTL: Duration = Duration::from_secs(30);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error(transparent)]
@@ -19,7 +19,7 @@ pub(super) enum Error {
 }
 
 #[track_caller]
-pub(super) fn lock_error<T: std::fmt::Debug>(result: Result<T, Error>) -> LockError {
+pub(crate) fn lock_error<T: std::fmt::Debug>(result: Result<T, Error>) -> LockError {
     match result {
         Err(Error::Lock(error)) => error,
         other => panic!("no error of the lock: {other:?}"),
@@ -27,16 +27,16 @@ pub(super) fn lock_error<T: std::fmt::Debug>(result: Result<T, Error>) -> LockEr
 }
 
 /// A manager that shares no lock with another one.
-pub(super) fn alone() -> LockManager {
+pub(crate) fn alone() -> LockManager {
     LockManager::in_memory()
 }
 
-pub(super) async fn connect(url: &str, connections: u32) -> PgPool {
+pub(crate) async fn connect(url: &str, connections: u32) -> PgPool {
     let options = PgPoolOptions::new().max_connections(connections);
     options.connect(url).await.unwrap()
 }
 
-pub(super) async fn start() -> (Postgres, PgPool) {
+pub(crate) async fn start() -> (Postgres, PgPool) {
     let postgres = Postgres::start();
     postgres.query("CREATE TABLE ledger (account text, payment text, rows_before bigint)");
     let db = connect(&postgres.url(), 10).await;
@@ -44,7 +44,7 @@ pub(super) async fn start() -> (Postgres, PgPool) {
     (postgres, db)
 }
 
-pub(super) async fn sqlite() -> sqlx::SqlitePool {
+pub(crate) async fn sqlite() -> sqlx::SqlitePool {
     let options = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
     let db = options
         .test_before_acquire(false)
@@ -55,7 +55,7 @@ pub(super) async fn sqlite() -> sqlx::SqlitePool {
 }
 
 /// Only adds a row, so no row lock of the database protects what it has read.
-pub(super) async fn book(
+pub(crate) async fn book(
     tx: &mut sqlx::PgConnection,
     account: &str,
     payment: &str,
@@ -72,12 +72,12 @@ pub(super) async fn book(
     Ok(before)
 }
 
-pub(super) fn rows(postgres: &Postgres) -> String {
+pub(crate) fn rows(postgres: &Postgres) -> String {
     postgres.query("SELECT count(*) FROM ledger")
 }
 
 /// Waits until a query returns this.
-pub(super) async fn until(postgres: &Postgres, query: &str, expected: &str) {
+pub(crate) async fn until(postgres: &Postgres, query: &str, expected: &str) {
     lock_tests::eventually(lock_tests::DEADLINE, query, || {
         let found = postgres.query(query);
         (found == expected).then_some(()).ok_or(found)
@@ -86,7 +86,7 @@ pub(super) async fn until(postgres: &Postgres, query: &str, expected: &str) {
 }
 
 /// Holds up each commit that has added to the ledger, until the returned transaction ends.
-pub(super) async fn hold_commits(postgres: &Postgres, db: &PgPool) -> sqlx::PgTransaction<'static> {
+pub(crate) async fn hold_commits(postgres: &Postgres, db: &PgPool) -> sqlx::PgTransaction<'static> {
     postgres.query(
         "CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'",
 );
@@ -100,4 +100,4 @@ pub(super) async fn hold_commits(postgres: &Postgres, db: &PgPool) -> sqlx::PgTr
     gate
 }
 
-pub(super) const WAITING: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+pub(crate) const WAITING: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";

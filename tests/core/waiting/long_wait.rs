@@ -12,7 +12,7 @@ const TTL: Duration = Duration::from_secs(30);
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
-pub(super) fn lines() -> Vec<String> {
+pub(crate) fn lines() -> Vec<String> {
     let log = logs::captured();
     let lines = log.lines().filter(|line| line.contains("still waiting"));
     let mut lines: Vec<_> = lines.map(String::from).collect();
@@ -20,7 +20,7 @@ pub(super) fn lines() -> Vec<String> {
     lines
 }
 
-pub(super) fn line(name: &str) -> String {
+pub(crate) fn line(name: &str) -> String {
     format!("INFO message=still waiting for a lock after 10 seconds name={name:?} left_out=0")
 }
 

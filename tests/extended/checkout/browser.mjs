@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import {readFileSync} from 'node:fs';
 import {runInNewContext} from 'node:vm';
 
-const readme = readFileSync(new URL('../../../examples/services/checkout/README.md', import.meta.url), 'utf8');
+const readme = readFileSync(new URL('../../../examples/checkout/README.md', import.meta.url), 'utf8');
 const code = readme.split('```js')[1].split('```')[0];
 
 // Clicks the button once, and checks the requests and the last message.

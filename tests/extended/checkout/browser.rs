@@ -5,7 +5,7 @@ use std::process::Command;
 
 #[test]
 fn the_browser_code_shows_a_message_for_every_outcome() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("more/checkout/browser.mjs");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("extended/checkout/browser.mjs");
     let output = Command::new("node").arg(script).output();
     let output =
         output.expect("Node.js is missing: run `scripts/test more recipes`, which installs it");

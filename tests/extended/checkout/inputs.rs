@@ -137,7 +137,7 @@ async fn the_commands_of_the_readme_work_with_only_a_database() {
     let (postgres, port) = (Postgres::start(), ReservedPort::new());
     let mut process = Peer::start(service(&postgres, &port));
     process.line().await;
-    let readme = include_str!("../../../examples/services/checkout/README.md");
+    let readme = include_str!("../../../examples/checkout/README.md");
     let readme = readme.replace("127.0.0.1:8080", &port.address().to_string());
     let (mut secret, mut checked) = (String::new(), 0);
     for (command, comment) in readme.lines().zip(readme.lines().skip(1)) {

@@ -1,8 +1,8 @@
-//! `examples/services/checkout`, as three processes that share PostgreSQL, Redis and the fake Stripe.
+//! `examples/checkout`, as three processes that share PostgreSQL, Redis and the fake Stripe.
 
-#[path = "../../../examples/services/checkout/src/fake_stripe.rs"]
+#[path = "../../../examples/checkout/src/fake_stripe.rs"]
 mod fake_stripe;
-#[path = "../../../examples/services/checkout/src/signature.rs"]
+#[path = "../../../examples/checkout/src/signature.rs"]
 mod signature;
 
 mod browser;

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::process::Command;
 use std::time::Instant;
 
-const SCHEMA: &str = include_str!("../../../examples/services/checkout/schema.sql");
+const SCHEMA: &str = include_str!("../../../examples/checkout/schema.sql");
 
 /// Returns a function that reads the command's log.
 fn log_of(command: &mut Command) -> impl Fn() -> String + use<> {

@@ -1,15 +1,14 @@
-//! The payment services and recipes as real processes, and payments under memory pressure.
+//! The payment services as real processes, and payments under memory pressure.
 
 mod example;
 mod matrix;
 mod pressure;
-mod provider;
-mod recipes;
-mod rush;
-mod service;
+pub(crate) mod provider;
+pub(crate) mod rush;
+pub(crate) mod service;
 
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(30);
-const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);

@@ -1,4 +1,4 @@
-//! The card provider of `examples/services/provider.rs`. It only detects the repeats of a charge with a key.
+//! The card provider of `examples/card-payments/provider.rs`. It only detects the repeats of a charge with a key.
 //!
 //! It also answers the single line that the services of 312bd0e send.
 
@@ -10,10 +10,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// The limit of each card, and the first balance of each customer.
-pub(super) const LIMIT: u32 = 10_000;
+pub(crate) const LIMIT: u32 = 10_000;
 
 /// The id of the payment `customer:key`. If the recipes changed it, a retry during their rollout would charge again.
-pub(super) fn id(payment: &str) -> String {
+pub(crate) fn id(payment: &str) -> String {
     format!("{:.32x}", Sha256::digest(payment))
 }
 
@@ -54,13 +54,13 @@ impl Ledger {
     }
 }
 
-pub(super) struct Provider {
-    pub(super) address: String,
+pub(crate) struct Provider {
+    pub(crate) address: String,
     ledger: watch::Sender<Ledger>,
 }
 
 impl Provider {
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let ledger = watch::Sender::new(Ledger::default());
@@ -74,7 +74,7 @@ impl Provider {
     }
 
     /// Charges of this process are made, but get no answer until `hold(None)`.
-    pub(super) fn hold(&self, process: Option<u32>) {
+    pub(crate) fn hold(&self, process: Option<u32>) {
         self.ledger.send_modify(|ledger| {
             ledger.held_process = process;
             ledger.held.clear();
@@ -82,46 +82,46 @@ impl Provider {
     }
 
     /// Charges are made, but their connections close without an answer.
-    pub(super) fn lose_answers(&self, loses: bool) {
+    pub(crate) fn lose_answers(&self, loses: bool) {
         self.answer_with(loses.then(String::new));
     }
 
     /// Charges are made, but get this text.
-    pub(super) fn answer_with(&self, text: Option<String>) {
+    pub(crate) fn answer_with(&self, text: Option<String>) {
         self.ledger.send_modify(|ledger| ledger.instead = text);
     }
 
-    pub(super) fn answer_lookups_with(&self, body: &'static str) {
+    pub(crate) fn answer_lookups_with(&self, body: &'static str) {
         self.ledger.send_modify(|ledger| ledger.lookup = Some(body));
     }
 
     /// A lookup finds nothing.
-    pub(super) fn hide_charges(&self, hides: bool) {
+    pub(crate) fn hide_charges(&self, hides: bool) {
         self.ledger
             .send_modify(|ledger| ledger.hides_charges = hides);
     }
 
-    pub(super) fn decline_all(&self, declines: bool) {
+    pub(crate) fn decline_all(&self, declines: bool) {
         self.ledger
             .send_modify(|ledger| ledger.declines_all = declines);
     }
 
-    pub(super) fn expire_keys(&self) {
+    pub(crate) fn expire_keys(&self) {
         self.ledger.send_modify(|ledger| ledger.keys.clear());
     }
 
     /// The number of payments that wait for their answer.
-    pub(super) fn held(&self) -> usize {
+    pub(crate) fn held(&self) -> usize {
         self.ledger.borrow().held.len()
     }
 
-    pub(super) async fn until_called(&self, payment: &str) {
+    pub(crate) async fn until_called(&self, payment: &str) {
         let (mut ledger, id) = (self.ledger.subscribe(), id(payment));
         let called = ledger.wait_for(|ledger| ledger.charges.contains_key(&id));
         called.await.unwrap();
     }
 
-    pub(super) fn charges(&self, payment: &str) -> Vec<u64> {
+    pub(crate) fn charges(&self, payment: &str) -> Vec<u64> {
         let charges = &self.ledger.borrow().charges;
         charges.get(&id(payment)).cloned().unwrap_or_default()
     }
@@ -188,7 +188,7 @@ async fn request(stream: &mut TcpStream) -> io::Result<Option<Request>> {
     }))
 }
 
-pub(super) fn http(status: &str, body: &str) -> String {
+pub(crate) fn http(status: &str, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
 }

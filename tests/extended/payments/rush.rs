@@ -103,7 +103,7 @@ impl Rush {
 }
 
 /// One of two processes gets `SIGTERM`, while some of its requests run and others wait for their locks.
-pub(super) async fn rollout(framework: &'static str) {
+pub(crate) async fn rollout(framework: &'static str) {
     const PAYMENTS: usize = 48;
     let rush = Rush::start(1, &[Balance, CardWithKeys, CardWithoutKeys]).await;
     let services = [(); 2].map(|()| rush.backend.service(framework));

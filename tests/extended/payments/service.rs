@@ -1,4 +1,4 @@
-//! A service of `examples/services` with its servers, and its client.
+//! A service of `examples/card-payments` with its servers, and its client.
 //!
 //! A payment is named `customer:key`. The last digit of the customer is 1 for a balance, 2 for a provider with keys, and 3 for one without.
 
@@ -13,25 +13,25 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The status and the body.
-pub(super) type Answer = (u16, String);
+pub(crate) type Answer = (u16, String);
 
 const PROBE: &str = "1000002:probe";
 
 /// The servers that all services of a test share.
-pub(super) struct Backend {
-    pub(super) fleet: Fleet,
-    pub(super) provider: Provider,
-    pub(super) postgres: Postgres,
-    pub(super) db: PgPool,
+pub(crate) struct Backend {
+    pub(crate) fleet: Fleet,
+    pub(crate) provider: Provider,
+    pub(crate) postgres: Postgres,
+    pub(crate) db: PgPool,
 }
 
 impl Backend {
-    pub(super) async fn start(nodes: usize) -> Self {
-        let schema = include_str!("../../../examples/services/schema.sql");
+    pub(crate) async fn start(nodes: usize) -> Self {
+        let schema = include_str!("../../../examples/card-payments/schema.sql");
         Self::with_tables(nodes, &[schema, include_str!("hold.sql")].concat()).await
     }
 
-    pub(super) async fn with_tables(nodes: usize, tables: &str) -> Self {
+    pub(crate) async fn with_tables(nodes: usize, tables: &str) -> Self {
         let postgres = Postgres::start();
         postgres.query(tables);
         Self {
@@ -42,7 +42,7 @@ impl Backend {
         }
     }
 
-    pub(super) fn service(&self, framework: &'static str) -> Service {
+    pub(crate) fn service(&self, framework: &'static str) -> Service {
         // Only tests with several nodes freeze some of them, and then wait for this time.
         let node_timeout_ms = if self.fleet.servers().len() == 1 {
             5000
@@ -66,19 +66,19 @@ impl Backend {
     }
 
     /// Stops the payments of this process halfway: a card after its charge, and a balance before its commit.
-    pub(super) fn hold(&self, service: &Service, pid: u32) {
+    pub(crate) fn hold(&self, service: &Service, pid: u32) {
         self.provider.hold(Some(pid));
         let name = service.port.address().port();
         self.postgres
             .query(&format!("INSERT INTO held VALUES ('{name}')"));
     }
 
-    pub(super) fn release(&self) {
+    pub(crate) fn release(&self) {
         self.provider.hold(None);
         self.postgres.query("DELETE FROM held");
     }
 
-    pub(super) async fn until_held(&self, payments: usize) {
+    pub(crate) async fn until_held(&self, payments: usize) {
         let asleep = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
         eventually_async(4 * DEADLINE, "the payments are halfway", || async {
             let debits = sqlx::query(asleep).fetch_all(&self.db).await.unwrap();
@@ -87,7 +87,7 @@ impl Backend {
         .await;
     }
 
-    pub(super) async fn booking(&self, payment: &str) -> Option<String> {
+    pub(crate) async fn booking(&self, payment: &str) -> Option<String> {
         let receipt = sqlx::query_scalar(
             "SELECT outcome FROM payments WHERE id = $1 AND outcome IS NOT NULL",
         );
@@ -96,7 +96,7 @@ impl Backend {
     }
 
     /// The answer is the booked receipt. Unless the payment is from the balance, that receipt has its only charge.
-    pub(super) async fn assert_paid_once(&self, payment: &str, answer: Option<Answer>) {
+    pub(crate) async fn assert_paid_once(&self, payment: &str, answer: Option<Answer>) {
         let Some((200, receipt)) = answer else {
             panic!("{payment}: {answer:?}");
         };
@@ -109,7 +109,7 @@ impl Backend {
     }
 
     /// Lowers the times of all payments and marks, and ends the locks of payments. After six hours, the provider has lost its keys.
-    pub(super) async fn let_minutes_pass(&self, minutes: u32) {
+    pub(crate) async fn let_minutes_pass(&self, minutes: u32) {
         if minutes >= 360 {
             self.provider.expire_keys();
         }
@@ -133,7 +133,7 @@ impl Backend {
     }
 
     /// Deletes keys, so that a test does not have to wait until they expire.
-    pub(super) fn expire(&self, pattern: &str) {
+    pub(crate) fn expire(&self, pattern: &str) {
         for server in self.fleet.servers() {
             for key in server.keys(pattern) {
                 let _: u64 = server.command(&["DEL", &key]);
@@ -142,12 +142,12 @@ impl Backend {
     }
 
     /// Waits until the job has closed the payment, and returns its outcome.
-    pub(super) async fn until_closed(&self, payment: &str) -> String {
+    pub(crate) async fn until_closed(&self, payment: &str) -> String {
         eventually_async(6 * DEADLINE, payment, || self.booking(payment)).await
     }
 
     /// Runs `lockctl` as the runbook does, and returns its status and its output.
-    pub(super) fn lockctl(&self, arguments: &[&str]) -> (Option<i32>, String) {
+    pub(crate) fn lockctl(&self, arguments: &[&str]) -> (Option<i32>, String) {
         let mut command = lock_tests::processes::lockctl::command();
         command.args(arguments).envs([
             ("LOCK_NODES", self.fleet.lock_nodes()),
@@ -162,7 +162,7 @@ impl Backend {
     }
 
     /// The keys that an operator sees as in doubt.
-    pub(super) async fn in_doubt(&self) -> Vec<String> {
+    pub(crate) async fn in_doubt(&self) -> Vec<String> {
         let locks = self.fleet.patient_manager().await;
         let locks = locks.with_database(&self.db);
         let listing = locks.list("pay:", 10_000).await.unwrap();
@@ -173,24 +173,24 @@ impl Backend {
 }
 
 /// It keeps its address when its process is replaced.
-pub(super) struct Service {
+pub(crate) struct Service {
     framework: &'static str,
     port: ReservedPort,
     /// A later one replaces an earlier one.
-    pub(super) variables: Vec<(&'static str, String)>,
+    pub(crate) variables: Vec<(&'static str, String)>,
 }
 
 impl Service {
-    pub(super) fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         self.port.address().to_string()
     }
 
     /// Returns when the process can make payments.
-    pub(super) async fn start(&self) -> Peer {
+    pub(crate) async fn start(&self) -> Peer {
         self.start_with_log(Stdio::inherit()).await
     }
 
-    pub(super) async fn start_with_log(&self, log: Stdio) -> Peer {
+    pub(crate) async fn start_with_log(&self, log: Stdio) -> Peer {
         let mut command = match self.framework {
             "axum" => example("early_axum_service"),
             directory @ ("released" | "earlier-recipe") => std::process::Command::new(
@@ -211,7 +211,7 @@ impl Service {
     }
 
     /// Waits until new requests get no answer. Until then, none gets 503.
-    pub(super) async fn until_closed(&self) {
+    pub(crate) async fn until_closed(&self) {
         eventually_async(DEADLINE, "the server closes", || async {
             // tonic keeps its port open, but accepts no connection.
             let status = timeout(Duration::from_secs(1), self.status(PROBE, 1)).await;
@@ -221,12 +221,12 @@ impl Service {
         .await;
     }
 
-    pub(super) async fn status(&self, payment: &str, cents: u32) -> Option<u16> {
+    pub(crate) async fn status(&self, payment: &str, cents: u32) -> Option<u16> {
         Some(self.pay(payment, cents).await?.0)
     }
 
     /// Returns `None` if the connection ends without an answer. Dropping the future hangs up.
-    pub(super) async fn pay(&self, payment: &str, cents: u32) -> Option<Answer> {
+    pub(crate) async fn pay(&self, payment: &str, cents: u32) -> Option<Answer> {
         let (customer, key) = payment.split_once(':').unwrap();
         let address = self.address();
         if self.framework == "tonic" {
@@ -255,7 +255,7 @@ impl Service {
     }
 
     /// Repeats a payment while its answer asks for that.
-    pub(super) async fn retry(&self, payment: &str) -> Option<Answer> {
+    pub(crate) async fn retry(&self, payment: &str) -> Option<Answer> {
         let answer = eventually_async(4 * DEADLINE, "a retry gets an answer", || async {
             let answer = self.pay(payment, 500).await;
             answer.filter(|(status, _)| ![429, 503].contains(status))

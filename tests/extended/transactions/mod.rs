@@ -1,4 +1,4 @@
-//! Transactions with each driver, pool and recipe, and combined with other features.
+//! Transactions with each driver and pool, and combined with other features.
 
 mod drivers;
 mod early_end;
@@ -10,16 +10,15 @@ mod operator;
 mod optional;
 mod other_driver;
 mod pool;
-mod recipes;
 mod repeat;
 mod shapes;
 mod stalled;
 mod storm;
-#[path = "../../tests/transactions/support.rs"]
+#[path = "../../core/transactions/support.rs"]
 mod support;
 mod turns;
 mod unreachable;
 
-use support::*;
+pub(crate) use support::*;
 
 type Done<'a> = futures_util::future::BoxFuture<'a, Result<(), String>>;

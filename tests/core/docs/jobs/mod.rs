@@ -17,8 +17,8 @@ fn the_pages_print_these_recipes() {
         include_str!("sequence.rs"),
         include_str!("fortnight.rs"),
         include_str!("setting.rs"),
-        include_str!("../../../more/jobs/recipes/tenants.rs"),
-        include_str!("../../../more/jobs/recipes/mailing.rs"),
+        include_str!("../../../extended/docs/jobs/tenants.rs"),
+        include_str!("../../../extended/docs/jobs/mailing.rs"),
     ] {
         assert!(pages.contains(recipe), "{recipe}");
     }

@@ -1,7 +1,7 @@
 //! The guide's code for a consumer, two servers, a cancellation token and a slow startup.
 
-use super::HOUR;
-use super::serve::{SECOND, raise};
+use crate::lease::shutdown::HOUR;
+use crate::lease::shutdown::serve::{SECOND, raise};
 use anyhow::Result;
 use libc::SIGTERM;
 use lock_runtime::{LockError, LockManager, StopSignal, distributed_lock, stop_signal};

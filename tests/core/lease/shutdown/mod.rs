@@ -11,8 +11,7 @@ use tokio::task::JoinHandle;
 mod log;
 mod nested;
 mod other_manager;
-mod recipes;
-mod serve;
+pub(crate) mod serve;
 mod several_servers;
 mod time_limit;
 
@@ -23,7 +22,7 @@ const TTL: Duration = Duration::from_secs(60);
 const SHORT_TTL: Duration = Duration::from_secs(3);
 
 /// No test waits for this long. A shutdown with this grace period must end earlier.
-const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 
 fn request(locks: &LockManager, key: &str) -> LockRequest {
     locks.lock(key).ttl(TTL)

@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 #[expect(
     unsafe_code,
     reason = "only `raise` runs the handler before it returns"
 )]
-pub(super) fn raise(signal: i32) {
+pub(crate) fn raise(signal: i32) {
     lock_tests::require_own_process();
     // SAFETY: `raise` has no preconditions.
     assert_eq!(unsafe { libc::raise(signal) }, 0);

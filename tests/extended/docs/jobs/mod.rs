@@ -1,6 +1,4 @@
 //! The job recipes that need a database and real processes.
 
-mod recipes {
-    mod billing;
-    mod no_retry;
-}
+mod billing;
+mod no_retry;

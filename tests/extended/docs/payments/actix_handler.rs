@@ -1,6 +1,6 @@
 //! The actix-web code of `docs/guide/shutdown.md`, with the work that `lock_tests::processes::stops` expects.
 //!
-//! `examples/services` builds this program, because that package compiles actix-web.
+//! `examples/card-payments` builds this program, because that package compiles actix-web.
 
 use std::{io, net::TcpListener, time::Duration};
 

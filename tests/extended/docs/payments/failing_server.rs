@@ -1,8 +1,8 @@
 //! Passes `serve` a server that cannot start: actix-web's, or tonic's on a port that is in use.
 //!
-//! `examples/services` builds this program, because that package compiles both frameworks.
+//! `examples/card-payments` builds this program, because that package compiles both frameworks.
 
-#[path = "../../../../examples/services/proto.rs"]
+#[path = "../../../../examples/card-payments/proto.rs"]
 mod proto;
 
 use std::net::SocketAddr;

@@ -8,9 +8,9 @@ mod tonic_client;
 mod upgrade;
 mod with_provider;
 
-use super::SECOND;
-use super::provider::{http, id};
-use super::service::{Backend, Service};
+use crate::payments::SECOND;
+use crate::payments::provider::{http, id};
+use crate::payments::service::{Backend, Service};
 use futures_util::future::join_all;
 use lock_tests::processes::{example, stops};
 use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually, eventually_async};

@@ -14,7 +14,7 @@ mod restore;
 mod totals;
 mod webhooks;
 
-use super::*;
+use crate::transactions::*;
 use lock_tests::Fleet;
 use lock_tests::processes::{Peer, example};
 

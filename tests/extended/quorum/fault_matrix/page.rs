@@ -16,7 +16,7 @@ fn page() -> String {
         "\
 # What happens if a server fails
 
-`scripts/faults` generates this page from [the fault matrix](../../tests/more/quorum/fault_matrix/faults.rs), which injects each failure in each phase of a call, with one, three and five servers.
+`scripts/faults` generates this page from [the fault matrix](../../tests/extended/quorum/fault_matrix/faults.rs), which injects each failure in each phase of a call, with one, three and five servers.
 
 **If fewer than half of the servers fail, everything keeps working**. Acquiring a free lock takes at most one `node_timeout` longer.
 

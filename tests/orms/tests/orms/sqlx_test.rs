@@ -5,8 +5,8 @@
     reason = "the test needs neither the router nor its own pool"
 )]
 
-include!("../../../more/transactions/recipes/debit.rs");
-include!("../../../more/transactions/recipes/purchase.rs");
+include!("../../../extended/docs/transactions/debit.rs");
+include!("../../../extended/docs/transactions/purchase.rs");
 
 use lock_runtime::LockManager;
 

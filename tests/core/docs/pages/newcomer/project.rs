@@ -1,6 +1,6 @@
 //! A new Cargo project outside of the workspace, on the newest Rust. All of them share one target directory.
 
-use crate::pages::text::repository;
+use crate::docs::pages::text::repository;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

@@ -3,7 +3,7 @@
 mod guide;
 
 use super::project::{Project, Source};
-use crate::pages::text::{block, read, repository};
+use crate::docs::pages::text::{block, read, repository};
 use futures_util::future::join_all;
 use lock_tests::http::{ask, send, send_half_a_request};
 use lock_tests::processes::{Peer, stops};

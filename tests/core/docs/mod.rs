@@ -1,0 +1,6 @@
+//! The documentation, and the code that it prints.
+
+mod jobs;
+mod pages;
+mod shutdown;
+mod waiting;

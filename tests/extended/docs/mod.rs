@@ -1,0 +1,5 @@
+//! The printed code that needs a database or real processes.
+
+mod jobs;
+mod payments;
+mod transactions;
