@@ -81,7 +81,7 @@ impl Rows {
             idle_timeout.map(|timeout| timeout.as_millis().min(MAX_TIMEOUT_MILLIS).to_string());
         let claim = millis
             .as_ref()
-            .map_or(statements.claim, |_| statements.hold);
+            .map_or(statements.claim.as_str(), |_| &statements.hold);
         for keys in self.batches(dialect) {
             let mut parameters = vec![&*keys, self.owner(), self.own_key.as_bytes()];
             parameters.extend(millis.as_deref().map(str::as_bytes));
@@ -102,7 +102,7 @@ impl Rows {
     ) -> Result<Result<(), ClaimError>, DatabaseError> {
         let dialect = session.dialect();
         let millis = millis.to_string();
-        let end = dialect.statements(self.keys.len()).end;
+        let end = dialect.statements(self.keys.len()).end.as_str();
         let batches = self.batches(dialect);
         let expected_count = (self.keys.len() / batches.len()).to_string();
         for keys in batches {
@@ -143,7 +143,7 @@ pub(super) async fn sweep(
     let statements = session.dialect().statements(rows);
     for _ in 0..(rows + chance) / CLAIMS_PER_SWEEP {
         session.begin(statements.begin_sweep).await?;
-        match session.query(statements.sweep, &[]).await {
+        match session.query(&statements.sweep, &[]).await {
             Ok(Some(_)) => session.commit().await?,
             Ok(None) => return session.commit().await,
             Err(error) => {

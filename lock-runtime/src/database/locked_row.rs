@@ -38,7 +38,7 @@ pub(crate) async fn lock<'a, D: Database>(
     let query = Query {
         sweep_name,
         idle_timeout: Some(limits.ttl),
-        sql: |receipts| receipts.lock,
+        sql: |receipts| &receipts.lock,
         parameters: &[prefixed.as_bytes()],
     };
     let (session, response) = open(database, limits, &key, &query).await?;
@@ -74,7 +74,7 @@ impl<S: Session> Row<'_, S> {
         let expiry = (!left.is_zero()).then(|| u128::from(self.now) + left.as_millis());
         let expiry = expiry.unwrap_or(0).to_string();
         let key = self.key.prefixed(&self.limits.quorum.prefix);
-        let sql = self.session.dialect().receipts().write;
+        let sql = self.session.dialect().receipts().write.as_str();
         let parameters = [text, expiry.as_bytes(), key.as_bytes()];
         let written = self
             .limits
@@ -123,7 +123,7 @@ pub(crate) async fn read(
 ) -> Result<Option<Stored>, LockError> {
     let prefixed = key.prefixed(&limits.quorum.prefix);
     let parameters = [prefixed.as_bytes()];
-    let query = Query::reading(|receipts| receipts.read, &parameters);
+    let query = Query::reading(|receipts| &receipts.read, &parameters);
     Ok(Stored::parse(&open(database, limits, key, &query).await?.1))
 }
 
@@ -145,7 +145,7 @@ pub(crate) async fn list(
     let mut found = BTreeMap::new();
     while found.len() < min_entries && first.starts_with(&start) {
         let parameters = [&first[..]];
-        let query = Query::reading(|receipts| receipts.list, &parameters);
+        let query = Query::reading(|receipts| &receipts.list, &parameters);
         let page = open(database, limits, &pattern, &query).await?.1;
         let page = String::from_utf8_lossy(&page);
         let mut page = page.split(',');
@@ -166,12 +166,12 @@ struct Query<'a> {
     sweep_name: Option<&'static str>,
     /// If set, the query first begins a transaction with this idle timeout.
     idle_timeout: Option<Duration>,
-    sql: fn(&ReceiptStatements) -> &'static str,
+    sql: fn(&ReceiptStatements) -> &str,
     parameters: &'a [&'a [u8]],
 }
 
 impl<'a> Query<'a> {
-    fn reading(sql: fn(&ReceiptStatements) -> &'static str, parameters: &'a [&'a [u8]]) -> Self {
+    fn reading(sql: fn(&ReceiptStatements) -> &str, parameters: &'a [&'a [u8]]) -> Self {
         Self {
             sweep_name: None,
             idle_timeout: None,

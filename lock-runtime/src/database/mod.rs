@@ -21,6 +21,7 @@ pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
 mod retry;
+mod sql;
 mod statements;
 pub(crate) mod table;
 mod tries;

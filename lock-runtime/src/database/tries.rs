@@ -9,7 +9,7 @@ use super::limits::{
     wait_with_requeue, within, within_and_was_idle,
 };
 use super::retry::{Attempt, Failure, Next, TableLock};
-use super::statements::{LACKS_POLICY, TAKE_TABLE_LOCK};
+use super::statements::{LACKS_POLICY, take_table_lock};
 use super::{Database, DatabaseError, Dialect, Session};
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -55,7 +55,7 @@ impl TableLock {
     /// the statement that locks rows. It does nothing in SQLite, which has no row locks.
     pub(super) async fn check(&mut self, session: &mut impl Session) -> Result<(), DatabaseError> {
         if *self == Self::Suspected && session.dialect() == Dialect::Postgres {
-            for statement in TAKE_TABLE_LOCK {
+            for statement in take_table_lock() {
                 session.query(statement, &[]).await?;
             }
             *self = Self::Shared;
@@ -174,7 +174,7 @@ fn busy(key: &LockKey, elapsed: Duration, retry_after: Duration) -> LockError {
 async fn has_row_security(limits: Limits<'_>, session: &mut impl Session) -> bool {
     let found = limits.with_timeout(async {
         session.rollback().await?;
-        session.query(LACKS_POLICY, &[]).await
+        session.query(&LACKS_POLICY, &[]).await
     });
     matches!(discard_on_timeout(found.await, session), Ok(Some(_)))
 }

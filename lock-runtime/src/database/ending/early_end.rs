@@ -66,7 +66,7 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
     drop(session.rollback().await);
     session.begin(dialect.begin_claim(options.ttl)).await?;
     let response = session
-        .query(dialect.receipts().lock, &[key.as_bytes()])
+        .query(&dialect.receipts().lock, &[key.as_bytes()])
         .await?;
     if let Some((now, found)) = response.as_deref().and_then(split_number)
         && Stored::parse(found).is_none()
@@ -80,7 +80,9 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
         let text = mark.encode();
         let expiry = (u128::from(now) + mark.left.as_millis()).to_string();
         let parameters = [&text, expiry.as_bytes(), key.as_bytes()];
-        session.query(dialect.receipts().write, &parameters).await?;
+        session
+            .query(&dialect.receipts().write, &parameters)
+            .await?;
     }
     standby::commit(session).await
 }

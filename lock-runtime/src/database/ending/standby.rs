@@ -69,7 +69,7 @@ pub(in crate::database) async fn check(session: &mut impl Session) -> Result<(),
     if LAST_STALL.locked().is_none() || session.dialect() != Dialect::Postgres {
         return Ok(());
     }
-    let response = session.query(FIND_STALLED_COMMIT, &[]).await;
+    let response = session.query(&FIND_STALLED_COMMIT, &[]).await;
     let mut last_stall = LAST_STALL.locked();
     match response {
         Ok(None) => {

@@ -1,0 +1,22 @@
+-- Claims the rows of the keys in $1 for the owner $2, and returns the idempotency record of the key $3.
+--
+-- The response is `<table id> <now in ms> <remaining ms> <record>`, or `<table id> <now in ms> -` without an
+-- unexpired record.
+WITH claimed AS (
+    INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms)
+    SELECT
+        decode(hex, 'hex'),
+        $2::bytea,
+        -- A week (168 hours), rounded up to the hour so that the row's index entry rarely changes.
+        ({now_ms} / 3600000 + 169) * 3600000
+    FROM {keys}
+    ON CONFLICT (key) DO UPDATE SET
+        owner = excluded.owner,
+        expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms)
+    RETURNING key, receipt, receipt_ends_ms - {now_ms} AS life
+)
+SELECT
+    convert_to('lock_claims_v1'::regclass::oid || ' ' || {now_ms} || ' ', 'UTF8')
+    || CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END
+FROM claimed
+WHERE key = $3
