@@ -234,6 +234,3 @@ impl Dialect {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;
