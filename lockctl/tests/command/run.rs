@@ -180,7 +180,7 @@ fn as_process_1_it_collects_orphans_and_passes_signals_on() {
     let may_unshare = site.shell("unshare --map-root-user true").status().unwrap();
     assert!(
         may_unshare.success(),
-        "this test needs user namespaces: see CONTRIBUTING.md"
+        "this test needs user namespaces: see tests/README.md"
     );
     let line = format!("unshare --map-root-user --pid --kill-child $RUN -- sh -c '{script}'");
     assert_eq!(site.assert(&line, 143).0, "1\n");

@@ -44,6 +44,7 @@ pub(super) fn pages() -> Vec<PathBuf> {
         "CONTRIBUTING.md",
         "CHANGELOG.md",
         "SECURITY.md",
+        "tests/README.md",
     ];
     let mut pages: Vec<_> = in_root.map(|page| repository().join(page)).into();
     for folder in ["docs", "deploy", "examples", "lock-runtime/src"] {
