@@ -2,7 +2,7 @@
 //!
 //! Run it with `cargo run --example payments --features payments`. It needs no Redis and no database server.
 //!
-//! To start from it, copy this folder into a new project. `examples/README.md` lists the crates that it needs.
+//! To start from it, copy this folder into a new project. Its `README.md` lists the crates that it needs.
 
 mod http;
 mod lock_only;

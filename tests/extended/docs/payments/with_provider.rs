@@ -1,4 +1,4 @@
-//! `examples/README.md` starts the services with this stand-in.
+//! `examples/card-payments/README.md` starts the services with this stand-in.
 
 use super::EACH;
 use crate::payments::provider::id;
