@@ -1,13 +1,15 @@
--- Claims the rows of the keys in $1 for the owner $2, and returns the idempotency record of the key $3.
+-- Claims the rows of the hex-encoded keys in $1 for the owner $2, and returns the idempotency record (the column
+-- `receipt`) of the key $3. It replaces any earlier owner, whose `end.sql` then fails, so the latest claim wins.
+-- `src/transaction.rs` describes the whole protocol.
 --
 -- The response is `<table id> <now in ms> <remaining ms> <record>`, or `<table id> <now in ms> -` without an
--- unexpired record.
+-- unexpired record. `end.sql` returns the table id too, which detects a body that has changed `search_path`.
 WITH claimed AS (
     INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms)
     SELECT
         decode(hex, 'hex'),
         $2::bytea,
-        -- A week (168 hours), rounded up to the hour so that the row's index entry rarely changes.
+        -- Keep the row for a week (168 hours), rounded up to the hour so that its index entry rarely changes.
         ({now_ms} / 3600000 + 169) * 3600000
     FROM {keys}
     ON CONFLICT (key) DO UPDATE SET
@@ -19,4 +21,4 @@ SELECT
     convert_to('lock_claims_v1'::regclass::oid || ' ' || {now_ms} || ' ', 'UTF8')
     || CASE WHEN life > 0 THEN convert_to(life || ' ', 'UTF8') || receipt ELSE '-' END
 FROM claimed
-WHERE key = $3
+WHERE key = $3 -- `hold.sql` appends a condition here.

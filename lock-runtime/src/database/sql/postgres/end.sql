@@ -1,8 +1,8 @@
 -- Ends the claim of the owner $5 on the keys in $1, just before COMMIT. Unless $3 is empty, it also stores $3 as the
--- idempotency record of the key $2, for $4 milliseconds.
+-- idempotency record of the key $2, for $4 milliseconds. Every parameter is a `bytea`, so `encode` turns $4 into text.
 --
--- The response is `<number of rows that still had this owner> <table id>`, followed by `open` if the body's
--- transaction is still open.
+-- The response is `<number of ended rows> <table id>`, followed by `open` if the body's transaction is still open.
+-- A row that fails a condition below is not counted, and the call then does not commit.
 --
 -- This is an upsert, because under SERIALIZABLE an UPDATE takes predicate locks that make unrelated keys fail.
 WITH ended AS (

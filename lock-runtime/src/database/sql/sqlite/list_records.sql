@@ -1,7 +1,7 @@
 -- Reads a page of up to 2,000 rows, starting at the key $1, and returns its in-doubt markers and job runs.
 --
 -- The response is a comma-separated list: the page's last key, and then one entry for each record. An entry is the key
--- and `<remaining ms> <record>`, both hex-encoded and separated by a space.
+-- and `<remaining ms> <record>`, separated by a space. Keys and records are hex-encoded.
 SELECT CAST(hex(max(key)) || ',' || coalesce(group_concat(entry, ','), '') AS BLOB)
 FROM (
     SELECT
