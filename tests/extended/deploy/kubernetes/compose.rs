@@ -61,7 +61,10 @@ async fn three_nodes_pass_the_check_and_one_may_stop() {
     };
     let urls: Vec<_> = services.values().map(url).collect();
     let export = format!("export LOCK_NODES={}\n", urls.join(","));
-    assert!(file.contains(&export) && read(&repository("examples/cron-service/README.md")).contains(&export));
+    assert!(
+        file.contains(&export)
+            && read(&repository("examples/cron-service/README.md")).contains(&export)
+    );
     let volumes = services
         .values()
         .filter_map(|it| text(&it["volumes"][0]).strip_suffix(":/data"));
