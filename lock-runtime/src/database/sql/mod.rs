@@ -1,10 +1,11 @@
 //! Turns the `.sql` files in this folder into the statements that are sent.
 //!
-//! A file can include another one through a name in braces, such as `{now_ms}`. A string literal must not span lines.
+//! A file can include another one through a placeholder, such as `{now_ms}`. A string literal must not span lines.
 
 /// Returns the file's statement on one line and without comments, so that it is one entry in the database's log.
 ///
-/// `includes` has each name with its file. They are applied in order, so an included file can use the later names.
+/// `includes` pairs each placeholder with the file that replaces it. They are substituted in order, so an included file
+/// can contain the later placeholders.
 pub(super) fn expand(file: &str, includes: &[(&str, &str)]) -> String {
     let mut statement = one_line(file);
     for (name, included) in includes {

@@ -7,7 +7,7 @@ fn comments_and_line_breaks_are_removed_but_string_literals_are_unchanged() {
 }
 
 #[test]
-fn an_included_file_can_have_comments_and_later_names() {
+fn an_included_file_can_have_comments_and_later_placeholders() {
     let includes = [
         ("{select}", "-- Uses {one}.\nSELECT {one} -- first\n"),
         ("{one}", "-- A number.\n1\n"),

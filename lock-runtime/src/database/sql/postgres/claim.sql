@@ -1,5 +1,5 @@
 -- Claims the rows of the hex-encoded keys in $1 for the owner $2, and returns the idempotency record (the column
--- `receipt`) of the key $3. It replaces any earlier owner, whose `end.sql` then fails, so the latest claim wins.
+-- `receipt`) of the key $3. It replaces any earlier owner, which then cannot commit, so the latest claim wins.
 -- `src/transaction.rs` describes the whole protocol.
 --
 -- The response is `<table id> <now in ms> <remaining ms> <record>`, or `<table id> <now in ms> -` without an
