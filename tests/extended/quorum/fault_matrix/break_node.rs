@@ -211,18 +211,14 @@ impl<'a> Node<'a> {
 
     async fn evict_all_keys(self) {
         let server = self.server;
-        let evicted = || -> u64 {
-            let info: redis::InfoDict = server.command(&["INFO", "stats"]);
-            info.get("evicted_keys").expect("INFO has no evicted_keys")
-        };
-        let (evicted_before, keys) = (evicted(), server.keys("*").len());
+        // Only an eviction can remove this key. A release or an expiry may remove any other one first.
+        server.command::<()>(&["SET", "never expires", ""]);
         server.set_config("maxmemory-policy", "allkeys-lru");
         server.set_config("maxmemory", "1");
         eventually(DEADLINE, "all keys are evicted", || {
             server.keys("*").is_empty()
         })
         .await;
-        assert!(evicted() >= evicted_before + keys as u64);
         server.set_config("maxmemory", "0");
     }
 
