@@ -183,6 +183,8 @@ async fn minorities_of_different_rounds_do_not_add_up() {
     for server in fleet.servers() {
         server.command::<()>(&["DEL", "k"]);
         lease.extend().await.unwrap();
+        // The renewal waits only for a majority. `inspect` waits for every node, so the next `DEL` cannot overtake it.
+        locks.inspect("k").await.unwrap();
         eventually(DEADLINE, "the lock is restored", || server.exists("k")).await;
     }
     drop(lease);

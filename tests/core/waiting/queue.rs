@@ -266,8 +266,12 @@ async fn a_hundred_calls_for_a_lock_of_another_process_cause_few_commands() {
     }
     assert_eq!(locks.stats().busy, 100);
     // An attempt takes five commands, and two more read the remaining time.
+    eventually(DEADLINE, "the attempt reaches every node", || {
+        sent_commands(&fleet) >= 7
+    })
+    .await;
     let commands = sent_commands(&fleet);
-    assert!((7..=28).contains(&commands), "{commands} commands");
+    assert!(commands <= 28, "{commands} commands");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
