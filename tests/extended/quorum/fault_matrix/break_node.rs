@@ -211,7 +211,7 @@ impl<'a> Node<'a> {
 
     async fn evict_all_keys(self) {
         let server = self.server;
-        // Only an eviction can remove this key. A release or an expiry may remove any other one first.
+        // This key proves that an eviction happened, because a release or an expiry could remove all the others.
         server.command::<()>(&["SET", "never expires", ""]);
         server.set_config("maxmemory-policy", "allkeys-lru");
         server.set_config("maxmemory", "1");
