@@ -160,10 +160,16 @@ async fn a_body_that_blocks_its_thread_is_reported_without_the_renewing_thread()
     logs::capture_through(|| assert_ne!(std::thread::current().name(), Some("lock-runtime")));
     let fleet = Fleet::start(1);
     let job = |locks: &LockManager| locks.lock("job").ttl(DEADLINE / 2).every(SECOND / 10);
+    let (start, started) = tokio::sync::oneshot::channel();
     let (end, ended) = channel::<()>();
     let (holder, standby) = (fleet.patient_manager().await, fleet.patient_manager().await);
-    let run = spawn(job(&holder).run(move |_| async move { ended.recv() }));
-    eventually(DEADLINE, "the job runs", || fleet.nodes_with("job") == 1).await;
+    let run = spawn(job(&holder).run(move |_| async move {
+        start.send(()).unwrap();
+        ended.recv()
+    }));
+
+    // A standby that started earlier could yield on the worker that the body then blocks, and would never resume.
+    started.await.unwrap();
     let job = job(&standby);
     spawn(standby.repeat(move || job.clone().run(|_| pending::<()>())));
     for text in [OWN, OTHER] {
