@@ -107,6 +107,42 @@ async fn the_key_the_hash_and_the_json_are_fixed() {
 }
 
 #[tokio::test]
+async fn the_hash_of_a_float_an_enum_and_a_uuid_is_fixed() {
+    #[derive(Serialize)]
+    enum Method {
+        Cash,
+        Card(u8),
+        Split { cash: u8 },
+    }
+
+    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    async fn pay(
+        db: SqlitePool,
+        id: uuid::Uuid,
+        rates: (f32, f64, f64),
+        methods: [Method; 3],
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
+    let db = sqlite().await;
+    let id = uuid::Uuid::from_bytes(*b"0123456789abcdef");
+    let methods = [Method::Cash, Method::Card(1), Method::Split { cash: 2 }];
+    let paid = pay(db.clone(), id, (0.1, 0.1, 1.5), methods);
+    alone().scope(paid).await.unwrap();
+
+    let request = [
+        b"\x83".as_slice(),
+        b"\x500123456789abcdef",
+        b"\x83\xfa\x3d\xcc\xcc\xcd\xfb\x3f\xb9\x99\x99\x99\x99\x99\x9a\xf9\x3e\x00",
+        b"\x83\x64Cash\xa1\x64Card\x01\xa1\x65Split\xa1\x64cash\x02",
+    ];
+    let key = "pay:30313233-3435-3637-3839-616263646566";
+    let expected = record(key, &request.concat(), r#"{"Ok":null}"#);
+    assert_eq!(records(&db).await, [expected]);
+}
+
+#[tokio::test]
 async fn only_the_none_fields_of_structs_are_left_out() {
     #[derive(Serialize)]
     struct Newtype(Option<Box<Action>>);
