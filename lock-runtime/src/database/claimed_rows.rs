@@ -19,7 +19,7 @@ const MAX_TIMEOUT_MILLIS: u128 = (1 << 31) - 1;
 
 #[derive(Debug)]
 pub(crate) struct Rows {
-    /// The prefixed keys of all rows, in the order in which they are locked.
+    /// The prefixed keys of the rows to claim and then to end, in the order in which they are locked.
     keys: BTreeSet<Arc<str>>,
     /// The call's own first key, whose row stores the idempotency record.
     own_key: Arc<str>,
@@ -87,6 +87,12 @@ impl Rows {
             parameters.extend(millis.as_deref().map(str::as_bytes));
             response.extend(session.query(claim, &parameters).await?.unwrap_or_default());
         }
+        if idle_timeout.is_some() {
+            // The other rows stay locked until the commit, so their owner cannot change. Ending them too would update
+            // them inside the body's savepoint, which creates MultiXacts.
+            self.keys.retain(|key| *key == self.own_key);
+        }
+
         let mut fields = response.splitn(2, |byte| *byte == b' ').map(<[u8]>::to_vec);
         self.table = fields.next().unwrap_or_default();
         Ok(fields.next().unwrap_or_default())
