@@ -40,17 +40,19 @@ enum Way {
     Optional,
     Background,
     OncePer,
+    WithDecline,
     CheckedPlainSql,
     CheckedWithKey,
     CheckedWithoutKey,
 }
 
-const WAYS: [(Way, &str); 5] = [
+const WAYS: [(Way, &str); 6] = [
     (Way::PlainSql, "plain SQL"),
     (Way::TwoAttributes, "two attributes"),
     (Way::Optional, "`redis = optional`"),
     (Way::Background, "and `release = background`"),
     (Way::OncePer, "`once_per`"),
+    (Way::WithDecline, "`once_per` with a decline"),
 ];
 
 /// The ways to run [`checked_debit`].
@@ -129,7 +131,13 @@ async fn background(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
 
 #[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
     transaction = tx)]
-async fn once_per(shop: Shop, account: i64, id: i64) -> Result<Result<i64, ()>, Error> {
+async fn once_per(shop: &Shop, account: i64, id: i64) -> Result<i64, Error> {
+    debit(tx, READ, account, id).await
+}
+
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+    transaction = tx)]
+async fn with_decline(shop: Shop, account: i64, id: i64) -> Result<Result<i64, ()>, Error> {
     debit(tx, READ, account, id).await.map(Ok)
 }
 
@@ -161,7 +169,8 @@ async fn customer(
             Way::TwoAttributes => two_attributes(shop, account, id).await?,
             Way::Optional => optional(shop, account, id).await?,
             Way::Background => background(shop, account, id).await?,
-            Way::OncePer => once_per(shop, account, id).await?.unwrap_or_default(),
+            Way::OncePer => once_per(&shop, account, id).await?,
+            Way::WithDecline => with_decline(shop, account, id).await?.unwrap_or_default(),
             Way::CheckedWithKey => with_account_key(shop, account, id).await?,
             Way::CheckedWithoutKey => without_account_key(shop, account, id).await?,
         };

@@ -4,13 +4,14 @@
 //! each parameter to be moved. That statement copies nothing, but it counts as a use, so the compiler does not report
 //! unused parameters in guarded functions.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
+use syn::parse::Parser;
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Error, Expr, FnArg, Ident, Lifetime, Local, Pat, PatIdent, ReceiverKind, Result,
-    Signature, Stmt, Type,
+    Attribute, Block, Error, Expr, FnArg, Ident, Lifetime, Local, Pat, PatIdent, ReceiverKind,
+    Result, Signature, Stmt, Type,
 };
 
 use crate::item::{Form, Function};
@@ -63,18 +64,62 @@ pub(crate) fn variables(function: &Function) -> Vec<Variable> {
 /// Returns the variables of a pattern that `#[async_trait]` has replaced with a name such as `__arg1`. It restores the
 /// pattern with `let PATTERN = { let __arg1 = __arg1; __arg1 };`.
 fn original_bindings<'a>(renamed: &Binding<'a>, parameters: &'a [Local]) -> Vec<Binding<'a>> {
-    let restores = |local: &&Local| match local.init.as_ref().map(|init| &*init.expr) {
-        Some(Expr::Block(value)) => matches!(
-            value.block.stmts.last(),
-            Some(Stmt::Expr(Expr::Path(path), _)) if path.path.is_ident(renamed.name)
-        ),
-        _ => false,
-    };
     let mut found = Vec::new();
-    if let Some(local) = parameters.iter().find(restores) {
+    if let Some(local) = parameters.iter().find(|it| restores(it, renamed.name)) {
         collect(&local.pat, &renamed.attrs, &mut found);
     }
     found
+}
+
+fn restores(local: &Local, renamed: &Ident) -> bool {
+    match local.init.as_ref().map(|init| &*init.expr) {
+        Some(Expr::Block(value)) => matches!(
+            value.block.stmts.last(),
+            Some(Stmt::Expr(Expr::Path(path), _)) if path.path.is_ident(renamed)
+        ),
+        _ => false,
+    }
+}
+
+/// If `#[async_trait]` has replaced a parameter's pattern with a name, finds that pattern at any depth of `body`.
+pub(crate) fn original_pattern(parameter: &Pat, body: &TokenStream) -> Option<Pat> {
+    let renamed = match parameter {
+        Pat::Ident(name) if name.ident.to_string().starts_with("__arg") => &name.ident,
+        _ => return None,
+    };
+    for statement in Block::parse_within.parse2(body.clone()).unwrap_or_default() {
+        if let Stmt::Local(local) = statement
+            && restores(&local, renamed)
+        {
+            return Some(local.pat);
+        }
+    }
+    body.clone().into_iter().find_map(|tree| match tree {
+        TokenTree::Group(group) => original_pattern(parameter, &group.stream()),
+        _ => None,
+    })
+}
+
+/// Returns a variable that [`variables`] misses, because another macro has wrapped the statement that restores its
+/// pattern.
+pub(crate) fn hidden_variable(function: &Function) -> Option<Ident> {
+    let Form::Future(future) = &function.form else {
+        return None;
+    };
+    function.signature.inputs.iter().find_map(|input| {
+        let FnArg::Typed(parameter) = input else {
+            return None;
+        };
+        let pattern = original_pattern(&parameter.pat, &future.block.content())?;
+        names(&pattern).into_iter().next()
+    })
+}
+
+/// Returns the names that a pattern binds.
+pub(crate) fn names(pattern: &Pat) -> Vec<Ident> {
+    let mut found = Vec::new();
+    collect(pattern, &[], &mut found);
+    found.iter().map(|binding| binding.name.clone()).collect()
 }
 
 /// Gives every `_` parameter a name: a value without a name cannot be moved into the body.

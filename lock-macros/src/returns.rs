@@ -138,8 +138,26 @@ impl Output {
         }
         Err(Error::new(
             self.start,
-            "with `once_per`, return `Result<Result<T, D>, E>`, where `D` is the reason for a decline, or `Result<(), E>`",
+            "with `once_per`, return `Result<T, E>` or `Result<Json<T>, E>`, where `T` implements `Serialize` and `Deserialize`",
         ))
+    }
+
+    /// Generates the codec for `once_per`, and a check that it stores neither a `bool` nor an `Option`.
+    pub(crate) fn once_per_codec(&self, krate: &TokenStream) -> TokenStream {
+        let at_output = moved_to(self.start, krate);
+        let codec = if json_in(&self.ty).is_some() {
+            let (ty, json) = (&self.ty, self.codec(krate));
+            quote_spanned!(self.position()=> <#ty as #at_output::fallback::DecidesJson<_, _>>::codec(#json))
+        } else {
+            self.call(krate, ("Decides", "codec"), TokenStream::new())
+        };
+        quote_spanned! {self.position()=>
+            {
+                let __lock_codec = #codec;
+                #at_output::__private::check_value(#at_output::__private::ValueOf::new(&__lock_codec).__lock_kind());
+                __lock_codec
+            }
+        }
     }
 
     /// Generates the `Err` for `__lock_error`.

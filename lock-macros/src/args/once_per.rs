@@ -35,6 +35,7 @@ pub(super) const ACCEPTED: [&str; 18] = [
 ];
 
 const DEFAULT_REMEMBER: Duration = Duration::from_secs(365 * 24 * 3600);
+/// This must exceed the default `ttl`, so that a retry outlasts the lock of a crashed process.
 const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 
 /// Whether the attribute has `once_per`. The reader must know that before it reports an earlier argument.

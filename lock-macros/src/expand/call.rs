@@ -86,8 +86,7 @@ impl Call<'_> {
 
     fn codec(&self) -> TokenStream {
         if self.options.once_per.is_some() {
-            let none = TokenStream::new();
-            self.output.call(self.krate, ("Decides", "codec"), none)
+            self.output.once_per_codec(self.krate)
         } else {
             self.output.codec(self.krate)
         }

@@ -1,21 +1,37 @@
 //! Checks a function with `once_per`, and derives its request from its parameters.
 
-use proc_macro2::{Ident, Spacing, Span, TokenStream, TokenTree};
+mod borrows;
+mod places;
+mod pool;
+
+use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, Result};
 
-use crate::args::Options;
+use crate::args::{Args, Options};
 use crate::item::{Form, Function};
 use crate::params::{self, Variable};
 use crate::span::generated_at;
 
-pub(super) fn check(options: &Options, function: &Function) -> Result<()> {
+pub(super) use self::borrows::borrows;
+use self::places::places;
+
+pub(super) fn check(args: &Args, function: &Function) -> Result<()> {
+    let options = &args.options;
     if let Form::Future(future) = &function.form
         && !future.before.is_empty()
     {
         let problem = "with `once_per`, no statement may precede the `async` block, because it could replace a parameter: write an `async fn`";
         return Err(Error::new_spanned(&future.before, problem));
+    }
+
+    if let Some(name) = params::hidden_variable(function) {
+        let problem = format!(
+            "another attribute hides `{name}` from `once_per`, so requests that differ only in it would share one result: put `#[distributed_lock]` first, above attributes such as `#[instrument]`\n\
+             note: if this function is already deployed, retries of its earlier requests then get `Conflict`"
+        );
+        return Err(Error::new(name.span(), problem));
     }
 
     let variables = params::variables(function);
@@ -27,7 +43,7 @@ pub(super) fn check(options: &Options, function: &Function) -> Result<()> {
     }
 
     match &*pools(options, &variables) {
-        [pool] => check_body(options, function, pool),
+        [variable] => pool::check(args, function, variable),
         _ => Err(Error::new_spanned(
             &options.database,
             "with `once_per`, `database` must mention exactly one parameter or `self`, as in `database = db`, so that the body can be kept from using the pool",
@@ -37,71 +53,15 @@ pub(super) fn check(options: &Options, function: &Function) -> Result<()> {
 
 /// Returns the names of the variables that `database` mentions.
 fn pools(options: &Options, variables: &[Variable]) -> Vec<Ident> {
-    let mentioned = mentions(options.database.to_token_stream());
+    let mentioned = places(options.database.to_token_stream());
     let mut pools: Vec<_> = variables
         .iter()
-        .filter(|variable| mentioned.iter().any(|name| variable.is(name)))
+        .filter(|variable| mentioned.iter().any(|place| place.is_in(&variable.name)))
         .map(|variable| variable.name.unraw())
         .collect();
     // Parameters with `#[cfg]` can share a name.
     pools.dedup();
     pools
-}
-
-/// Rejects a body that mentions the pool's variable.
-fn check_body(options: &Options, function: &Function, pool: &Ident) -> Result<()> {
-    let body = match &function.form {
-        Form::Async => &function.body,
-        Form::Future(future) => &future.block,
-    };
-    let mut uses = mentions(body.content());
-    uses.retain(|name| name.unraw() == *pool || *pool == "self" && name == "__self");
-    // `#[async_trait]` begins the body with `let __self = self;`, and renames each later use.
-    let is_renamed = uses.first().is_some_and(|name| name == "__self");
-    let Some(first) = uses.get(if is_renamed { 2 } else { 0 }) else {
-        return Ok(());
-    };
-    let tx = options.transaction.to_token_stream();
-    let problem = format!(
-        "with `once_per`, the body cannot use `{pool}`, because a query on the pool would commit separately: run queries on `{tx}`, also in helpers, and pass anything else as a parameter"
-    );
-    Err(Error::new(first.span(), problem))
-}
-
-/// Returns the identifiers that can be variables, in order.
-fn mentions(tokens: TokenStream) -> Vec<Ident> {
-    let trees: Vec<_> = tokens.into_iter().collect();
-    let mut found = Vec::new();
-    for (at, tree) in trees.iter().enumerate() {
-        match tree {
-            TokenTree::Group(group) => found.extend(mentions(group.stream())),
-            TokenTree::Ident(name) if is_variable(&trees[..at], &trees[at + 1..]) => {
-                found.push(name.clone());
-            }
-            _ => {}
-        }
-    }
-    found
-}
-
-/// Whether the identifier between these tokens is not a field, a method, a label, a macro or a part of a path.
-fn is_variable(before: &[TokenTree], after: &[TokenTree]) -> bool {
-    let before: Vec<_> = before.iter().rev().take(2).map(punctuation).collect();
-    let after = after.first().and_then(punctuation);
-    match (&*before, after) {
-        // A range, or the base of a struct.
-        ([Some(('.', _)), Some(('.', Spacing::Joint))], _) => true,
-        ([Some(('.' | '\'', _)), ..] | [Some((':', _)), Some((':', Spacing::Joint))], _)
-        | (_, Some((':', _) | ('!', Spacing::Alone))) => false,
-        _ => true,
-    }
-}
-
-fn punctuation(tree: &TokenTree) -> Option<(char, Spacing)> {
-    match tree {
-        TokenTree::Punct(punct) => Some((punct.as_char(), punct.spacing())),
-        _ => None,
-    }
 }
 
 /// Generates the statements that declare `__lock_once`, and add the request's parameters to it.

@@ -41,10 +41,16 @@ impl Service {
             .redis_is_optional();
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         use ::lock_runtime::__private::AsDatabase as _;
-        let __lock_codec = <Result<
-            (),
-            Failure,
-        > as ::lock_runtime::fallback::Decides>::codec();
+        let __lock_codec = {
+            let __lock_codec = <Result<
+                (),
+                Failure,
+            > as ::lock_runtime::fallback::Decides>::codec();
+            ::lock_runtime::__private::check_value(
+                ::lock_runtime::__private::ValueOf::new(&__lock_codec).__lock_kind(),
+            );
+            __lock_codec
+        };
         let (__lock_store, __lock_connection) = match __lock_guard
             .begin(
                 ::lock_runtime::__private::transaction_in(

@@ -127,6 +127,9 @@ impl Guard {
         replay: &R,
     ) -> Result<Begun<O::Open, R::Value>, LockError> {
         self.request.options.storage = O::STORAGE;
+        if let Some(remember) = &mut self.request.options.remember {
+            remember.can_decline = replay.can_decline();
+        }
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
         let mut wait = report::Wait::default();
         let not_run = 'not_run: {
@@ -234,7 +237,7 @@ impl Guard {
     /// completes the body, so the call cannot be cancelled between the two.
     pub async fn complete<S: Store, F: Future, V: Encode<F::Output>>(
         mut self,
-        mut store: S,
+        store: S,
         body: F,
         is_success: fn(&F::Output) -> bool,
         value: V,
@@ -256,9 +259,6 @@ impl Guard {
             },
             Err(_) => Ended::Stopped,
         };
-        if output.as_ref().is_ok_and(|output| value.is_decline(output)) {
-            store.decline();
-        }
         let chosen = self.end_shielded(store, ended).await?;
         // If another run's result was stored instead but is unreadable, return this body's value rather than an error.
         let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));

@@ -1,17 +1,17 @@
-//! What the attribute's `once_per` derives from a function: the values in its key, its request, and its stored result.
+//! What the attribute's `once_per` derives from a function: the values in its key, its request, and its stored [result].
 //!
 //! All three are compared with those of earlier releases, so their encodings must never change.
 
+pub(crate) mod result;
 mod without_nones;
 
 use std::sync::Arc;
 
 use ciborium::Value;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::Serialize;
 
 use super::Remember;
-use super::outcome::codec::{Codec, fingerprint};
+use super::outcome::codec::fingerprint;
 use crate::manager::LockRequest;
 use without_nones::WithoutNones;
 
@@ -106,67 +106,5 @@ pub trait RequestPart {
 impl<T: Serialize + ?Sized> RequestPart for T {
     fn to_value(&self) -> Result<Value, String> {
         Value::serialized(&WithoutNones(self)).map_err(|error| error.to_string())
-    }
-}
-
-/// The return type of a function with `once_per`.
-#[diagnostic::on_unimplemented(
-    message = "a function with `once_per` cannot return `{Self}`",
-    label = "return `Result<Result<T, D>, E>`, where `T` and `D` implement `Serialize` and `Deserialize`",
-    note = "`Ok(Ok(value))` commits, `Ok(Err(reason))` declines and rolls back, and `Err(error)` lets a retry run again",
-    note = "a function that never declines can use `()` as `D`, or return `Result<(), E>` if it has no value either"
-)]
-pub trait Decides {
-    /// The `Ok` value.
-    type Value;
-    /// The form in which that value is stored.
-    type Stored;
-
-    /// Returns the codec for the stored result.
-    fn codec() -> Codec<Self::Value, Self::Stored>;
-}
-
-#[diagnostic::do_not_recommend]
-impl<T, D, E> Decides for Result<Result<T, D>, E>
-where
-    T: Serialize + DeserializeOwned,
-    D: Serialize + DeserializeOwned,
-{
-    type Value = Result<T, D>;
-    type Stored = Result<T, D>;
-
-    fn codec() -> Codec<Self::Value, Self::Stored> {
-        Codec::new(|value| value, |value| value).with_declines(Result::is_err)
-    }
-}
-
-#[diagnostic::do_not_recommend]
-impl<E> Decides for Result<(), E> {
-    type Value = ();
-    type Stored = Accepted;
-
-    fn codec() -> Codec<(), Accepted> {
-        Codec::new(|()| &Accepted, |Accepted| ())
-    }
-}
-
-/// The result of a function that never declines. It is stored like `Ok(())`, so that a later version can decline.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Accepted;
-
-impl Serialize for Accepted {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Ok::<(), ()>(()).serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Accepted {
-    /// Rejects a decline, which that later version may have stored before it was rolled back.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Result::<(), ()>::deserialize(deserializer)? {
-            Ok(()) => Ok(Self),
-            Err(()) => Err(serde::de::Error::custom("the request was declined")),
-        }
     }
 }

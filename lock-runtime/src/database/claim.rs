@@ -97,7 +97,7 @@ impl FirstStatements for Claim<'_> {
         {
             session.commit_and_begin(begin).await?;
         }
-        if done.is_none() && options.is_once_per() {
+        if done.is_none() && options.can_decline() {
             decline::prepare(session).await?;
         }
         Ok((rows, done))

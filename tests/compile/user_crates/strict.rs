@@ -235,4 +235,45 @@ pub mod leases {
     ) -> Result<Result<u64, ()>, LockError> {
         Ok(Ok(store(id).await + now))
     }
+
+    /// A customer's account.
+    #[derive(Debug)]
+    pub struct Account<D> {
+        db: D,
+        number: u64,
+    }
+
+    impl<D: Database> Account<D> {
+        /// Has the number of its account in both keys.
+        ///
+        /// # Errors
+        ///
+        /// If the lock is not acquired.
+        #[forbid(unused_mut)]
+        #[distributed_lock(key = "account:{self.number}", once_per = "debit:{self.number}:{id}", database = self.db, transaction = tx)]
+        pub async fn debit(&self, id: &str) -> Result<u64, LockError> {
+            let _connection = &mut tx;
+            Ok(store(self.number).await)
+        }
+
+        /// Keeps a deployed template.
+        ///
+        /// # Errors
+        ///
+        /// If the lock is not acquired.
+        #[distributed_lock(key = "account:{self.number}", once_per = "refund:{id}", ignore = [self], database = self.db, transaction = _tx)]
+        pub async fn refund(&self, id: &str) -> Result<u64, LockError> {
+            Ok(store(self.number).await)
+        }
+
+        /// Does not use its account in the body.
+        ///
+        /// # Errors
+        ///
+        /// If the lock is not acquired.
+        #[distributed_lock(key = "account:{self.number}", once_per = "close:{id}", database = self.db, transaction = _tx)]
+        pub async fn close(&self, id: u64) -> Result<u64, LockError> {
+            Ok(store(id).await)
+        }
+    }
 }

@@ -40,7 +40,7 @@ const ENDS: &str =
 
 static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
     use Choice::*;
-    let kinds = "plain, keys, permits, every, cron, tick, remember, remember + keys, remember + keys + once_per";
+    let kinds = "plain, keys, permits, every, cron, tick, remember, remember + keys, remember + keys + once_per, remember + keys + once_per + borrowed";
     let stores = "redis, database, transaction, repeatable_read, serializable, redis = optional";
     let is_new = |name: &&str| ![kinds, stores].join(", ").split(", ").any(|it| it == *name);
     let settings: Vec<_> = SETTINGS.into_iter().filter(is_new).collect();

@@ -1,6 +1,7 @@
 //! This version can share servers with the last release.
 
 mod hidden;
+mod payments;
 mod stored;
 mod together;
 

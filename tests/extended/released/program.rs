@@ -1,11 +1,37 @@
 //! Stores and clears results. `scripts/released` compiles this file with the library of the last release.
 //!
-//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, `results all KEY...`, or `results job DATABASE_URL KEY`.
+//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, `results all KEY...`, `results job DATABASE_URL KEY`, or
+//! `results debits DATABASE_URL`.
 
-use lock_runtime::{LockError, LockManager};
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
+
+/// Only the attribute prevents a lost update. `payments.rs` has the same function in this version's form.
+#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{id}", database = db, transaction = tx)]
+async fn debit(db: sqlx::PgPool, account: i64, id: i64) -> anyhow::Result<Result<i64, ()>> {
+    let read = sqlx::query_scalar("SELECT cents - 1 FROM accounts WHERE id = $1");
+    let balance = read.bind(account).fetch_one(&mut *tx).await?;
+
+    let write = sqlx::query("UPDATE accounts SET cents = $2 WHERE id = $1");
+    write.bind(account).bind(balance).execute(tx).await?;
+    Ok(Ok(balance))
+}
+
+/// Makes one payment for each line `ACCOUNT ID`, and prints its balance or `failed`.
+async fn debit_each_line(url: &str) {
+    let db = sqlx::PgPool::connect(url).await.expect("a database");
+    for line in std::io::stdin().lines() {
+        let line = line.expect("a line");
+        let (account, id) = line.split_once(' ').expect("two numbers");
+        let [account, id] = [account, id].map(|it| it.parse().expect("a number"));
+        match debit(db.clone(), account, id).await {
+            Ok(balance) => println!("{}", balance.expect("it never declines")),
+            Err(_) => println!("failed"),
+        }
+    }
+}
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -43,6 +69,7 @@ async fn main() {
                 Err(error) => panic!("{error}"),
             }
         }
+        [action, url] if action == "debits" => locks.scope(debit_each_line(url)).await,
         [action, keys @ ..] if action == "all" => {
             assert!(locks.ready().await);
             println!("ready");

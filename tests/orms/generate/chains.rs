@@ -23,6 +23,12 @@ async fn pay(db: Pool, id: u64) -> Result<Result<u64, ()>, LockError> { Ok(Ok(id
 async fn call_0(db: Pool) -> Result<u64, LockError> { Ok(pay(db, 0).await?.unwrap_or(0)) }
 "#;
 
+const BORROWING_ONCE_PER: &str = r#"
+#[distributed_lock(once_per = "pay:{id}", database = DATABASE, transaction = _tx)]
+async fn pay(db: Pool, id: &str) -> Result<u64, LockError> { Ok(0) }
+async fn call_0(db: Pool) -> Result<u64, LockError> { pay(db, "a").await }
+"#;
+
 pub const SPAWN: &str =
     "pub fn start(db: Pool) { tokio::spawn(async move { OUTERMOST(db).await }); }";
 
@@ -87,7 +93,9 @@ pub fn above_attributes(chains: &[Chain]) -> String {
     };
     let with_database = DRIVERS.map(|driver| of_driver(driver, &WITH_DATABASE));
     let once_per = DRIVERS.map(|driver| modules(driver, "once_per", ONCE_PER, chains));
-    with_database.concat() + &once_per.concat() + &of_driver(NO_DRIVER, &WITHOUT_DATABASE)
+    let borrowing = DRIVERS.map(|driver| modules(driver, "borrowing", BORROWING_ONCE_PER, chains));
+    [with_database, once_per, borrowing].concat().concat()
+        + &of_driver(NO_DRIVER, &WITHOUT_DATABASE)
 }
 
 pub fn source() -> String {

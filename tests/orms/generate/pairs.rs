@@ -45,7 +45,7 @@ const SETTINGS: [(&str, &str); 32] = [
     ("crate", "crate = lock_runtime"),
 ];
 
-/// `once_per` has its own rules, so one function has all that it accepts, and another only what it needs.
+/// `once_per` has its own rules, so one function has all that it accepts, one only what it needs, and one borrows.
 const ONCE_PER: &str = r#"
 #[distributed_lock(once_per = "pay:{order.id}", database = DATABASE, transaction = tx)]
 async fn shortest(order: Order, db: Pool) -> Result<(), Failure> {
@@ -59,8 +59,13 @@ async fn shortest(order: Order, db: Pool) -> Result<(), Failure> {
 async fn longest(order: Order, locks: LockManager, db: Pool) -> Result<Result<Option<u64>, ()>, Failure> {
     work((tx, order, locks)).await.map(Ok)
 }
-pub fn spawn_once_per(orders: [Order; 2], locks: LockManager, db: Pool) {
-    let [first, second] = orders;
+#[distributed_lock(once_per = "pay:{order.id}", database = DATABASE, transaction = tx)]
+async fn borrowing(order: &Order, db: &Pool) -> Result<u64, Failure> {
+    Ok(work((tx, order)).await?.unwrap_or(0))
+}
+pub fn spawn_once_per(orders: [Order; 3], locks: LockManager, db: Pool) {
+    let ([first, second, third], pool) = (orders, db.clone());
+    tokio::spawn(async move { borrowing(&third, &pool).await });
     tokio::spawn(shortest(first, db.clone()));
     tokio::spawn(longest(second, locks, db));
 }

@@ -53,6 +53,7 @@ macro_rules! driver_tests {
                 rule::a_commit_waits_for_the_standby
                 rule::abandoned_commits_do_not_use_up_the_connections_of_the_server
                 once_per::a_payment_survives_retries_declines_and_edits
+                once_per::a_borrowing_payment_can_be_dropped_at_each_poll
                 standby::a_disconnect_does_not_turn_a_slow_standby_into_an_outage
                 standby::disconnects_do_not_use_up_the_connections_of_the_server
                 errors::each_fault_of_the_setup_names_its_fix

@@ -1,6 +1,7 @@
 //! Payments with `once_per`, before and after the edits that a new version of a service might make.
 
 use super::{Connection, Driver};
+use crate::dropped_after;
 use lock_runtime::transaction::{Database, Dialect, Session};
 use lock_runtime::{IdempotencyKey, LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
@@ -215,4 +216,54 @@ pub async fn a_payment_survives_retries_declines_and_edits<D: Driver>() {
     let (postgres, db) = super::start::<D>(1).await;
     check_all::<D>(&db).await;
     super::assert_no_warning(&postgres);
+}
+
+struct Till<'a, D: Driver> {
+    db: &'a D::Pool,
+    price: u32,
+}
+
+impl<D: Driver> Till<'_, D> {
+    #[distributed_lock(key = "account", once_per = "sale:{id}", ttl = "30s", wait = "30s", database = self.db, transaction = tx)]
+    async fn sell(&self, id: &str) -> Result<u64, LockError> {
+        let sold = take::<D>(tx, self.price).await?;
+        Ok(sold.expect("the price is below the limit"))
+    }
+}
+
+/// Drops a borrowing payment after each number of polls. Both pools have one connection to the same new database.
+pub async fn check_drops<D: Driver>(db: &D::Pool, other: &D::Pool) {
+    query(db, "CREATE TABLE account (cents bigint)").await;
+    query(db, "INSERT INTO account VALUES (0)").await;
+    let sell = async |db, id: usize| {
+        let (till, id) = (Till::<D> { db, price: 1 }, id.to_string());
+        let sold = LockManager::in_memory().scope(till.sell(&id)).await;
+        sold.expect("no call fails")
+    };
+
+    // On a busy machine, a call can need fewer polls than usual, so the loop continues until several have completed.
+    let (mut polls, mut complete) = (0, 0);
+    while complete < 5 {
+        polls += 1;
+        assert!(polls < 500, "too few calls have reached their end");
+        let ended = dropped_after(polls, sell(db, polls)).await;
+        complete += usize::from(ended.is_some());
+
+        // A transaction that was left open would block the other pool. Reusing the first one could clean it up.
+        let first = sell(other, polls).await;
+        assert_eq!(ended.unwrap_or(first), first);
+        assert_eq!(sell(db, polls).await, first);
+    }
+    assert!(polls > complete, "no call was dropped");
+    assert_eq!(balance(db).await, format!("-{polls}"));
+}
+
+/// Runs [`check_drops`] on PostgreSQL.
+pub async fn a_borrowing_payment_can_be_dropped_at_each_poll<D: Driver>() {
+    let (postgres, db) = super::start::<D>(1).await;
+    let other = D::pool(&postgres.url(), 1).await;
+    check_drops::<D>(&db, &other).await;
+
+    let open = "SELECT count(*) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'";
+    assert_eq!(postgres.query(open), "0");
 }

@@ -68,9 +68,6 @@ pub trait Store: Send + 'static {
     /// Whether the body's work is rolled back unless it is stored.
     const ROLLS_BACK: bool = false;
 
-    /// Makes [`store`](Self::store) undo the body's writes first. Only a transaction with `once_per` can decline.
-    fn decline(&mut self) {}
-
     /// Stores the body's success. With `remember`, `json` is its serialized value.
     fn store(
         self,
@@ -170,6 +167,11 @@ impl NotRun {
 pub trait Replay: Sync {
     type Value;
 
+    /// Whether the function has `once_per`, and its return type allows a decline.
+    fn can_decline(&self) -> bool {
+        false
+    }
+
     fn read(&self, options: &LockOptions, content: &Content) -> Result<Self::Value, LockError>;
 }
 
@@ -178,10 +180,6 @@ pub trait Replay: Sync {
 pub trait Encode<T> {
     fn write(&self, _: &T, _: &LeaseInner) -> Option<Json> {
         None
-    }
-
-    fn is_decline(&self, _: &T) -> bool {
-        false
     }
 
     fn output(&self, _: &LockOptions, _: &Content) -> Option<T> {

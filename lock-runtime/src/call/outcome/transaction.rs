@@ -79,7 +79,6 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                     let transaction = Transaction {
                         rows: Box::new(rows),
                         session,
-                        is_declined: false,
                     };
                     Ok((transaction, Lent(Some((open, sender)))))
                 }
@@ -115,7 +114,6 @@ pub(super) async fn while_held<T>(
 pub struct Transaction<S> {
     rows: Box<Rows>,
     session: oneshot::Receiver<S>,
-    is_declined: bool,
 }
 
 /// A session that is lent to the body. Dropping this value sends the session back to its [`Transaction`].
@@ -143,17 +141,13 @@ impl<S: Session> Store for Transaction<S> {
     const COMMITS: bool = true;
     const ROLLS_BACK: bool = true;
 
-    fn decline(&mut self) {
-        self.is_declined = true;
-    }
-
     /// Commits the transaction. A result is stored only in the table, not on the nodes.
     async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         let Ok(mut session) = self.session.try_recv() else {
             let key = lease.options.first_key();
             return Err(refused(key, "the function has kept its connection"));
         };
-        commit(&mut session, &self.rows, lease, json, self.is_declined).await?;
+        commit(&mut session, &self.rows, lease, json).await?;
         lease.metrics.result(ResultOutcome::Fresh);
         Ok(Success::Committed)
     }

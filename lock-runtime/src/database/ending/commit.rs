@@ -12,16 +12,15 @@ use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, Loss};
 
 /// Verifies the claim, writes the idempotency record if the call has one, and commits. With `remember`, `json` is the
-/// serialized result or the reason it cannot be stored. With `is_declined`, only the record commits.
+/// serialized result or the reason it cannot be stored. If that result is a decline, only the record commits.
 pub(crate) async fn commit(
     session: &mut impl Session,
     rows: &Rows,
     lease: &LeaseInner,
     json: Option<Result<Vec<u8>, String>>,
-    is_declined: bool,
 ) -> Result<(), LockError> {
     let limits = Limits::of(&lease.quorum, &lease.options);
-    if is_declined {
+    if matches!(&json, Some(Ok(json)) if decline::is_decline(&lease.options, json)) {
         let undone = limits.with_timeout(decline::undo_body(session)).await;
         check_step(undone, session, lease).await?;
     }

@@ -3,6 +3,7 @@
 use crate::database::claimed_rows::ClaimError;
 use crate::database::statements::{BEFORE_BODY, PROBE_TRANSACTION, UNDO_BODY};
 use crate::database::{DatabaseError, Dialect, Session};
+use crate::options::LockOptions;
 
 /// The codes for a missing savepoint in PostgreSQL, and in SQLite, which has only its generic one.
 const NO_SAVEPOINT: [&str; 2] = ["3B001", "1"];
@@ -10,6 +11,11 @@ const NO_SAVEPOINT: [&str; 2] = ["3B001", "1"];
 /// Sets the savepoint, between the claim and the body.
 pub(in crate::database) async fn prepare(session: &mut impl Session) -> Result<(), DatabaseError> {
     session.query(BEFORE_BODY, &[]).await.map(drop)
+}
+
+/// Whether a result declines its request. The JSON decides, so a retry gets a decline exactly if the writes were undone.
+pub(super) fn is_decline(options: &LockOptions, json: &[u8]) -> bool {
+    options.can_decline() && json.starts_with(br#"{"Err":"#)
 }
 
 /// Rolls back to the savepoint.

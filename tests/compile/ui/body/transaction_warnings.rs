@@ -83,4 +83,23 @@ pub mod expected_in_a_module {
     }
 }
 
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+pub async fn borrows_its_own(db: &impl Database, pool: Pool) -> Result<u8, LockError> {
+    let Some(mut tx) = Some(pool.begin()) else {
+        return Ok(0);
+    };
+    Ok(std::mem::take(&mut tx))
+}
+
+#[forbid(unused_mut)]
+#[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
+pub async fn borrows_both(db: &impl Database, pool: Pool) -> Result<u8, LockError> {
+    let own = {
+        let mut tx = pool.begin();
+        std::mem::take(&mut tx)
+    };
+    let _ = &mut tx;
+    Ok(own)
+}
+
 fn main() {}

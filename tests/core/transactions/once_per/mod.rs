@@ -1,6 +1,9 @@
 //! `once_per`: its stored format, its defaults, and its declines.
 
 mod advice;
+mod borrows;
+mod ordinary;
+mod results;
 mod shapes;
 
 use super::*;
@@ -46,6 +49,19 @@ impl Driver for Sqlite {
 #[tokio::test]
 async fn a_payment_in_sqlite_survives_retries_declines_and_edits() {
     lock_tests::drivers::once_per::check_all::<Sqlite>(&sqlite().await.into()).await;
+}
+
+#[tokio::test]
+async fn a_borrowing_payment_in_sqlite_can_be_dropped_at_each_poll() {
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("sqlite://{}/db?mode=rwc", directory.path().display());
+    let pool = || {
+        let options = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+        options.connect_lazy(&url).unwrap()
+    };
+    let (db, other) = (pool(), pool());
+    create_table(&db).await.unwrap();
+    lock_tests::drivers::once_per::check_drops::<Sqlite>(&db, &other).await;
 }
 
 /// Deployed services compare these with their stored results, so no release may change them.

@@ -1,0 +1,173 @@
+//! Which return values commit, which decline, and what a decline costs.
+
+use super::*;
+use axum::Json;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Debug;
+
+async fn ledger() -> SqlitePool {
+    let db = sqlite().await;
+    let table = sqlx::query("CREATE TABLE ledger (entry)");
+    table.execute(&db).await.unwrap();
+    db
+}
+
+async fn write(tx: &mut SqliteConnection) -> Result<(), Error> {
+    let entry = sqlx::query("INSERT INTO ledger VALUES (1)");
+    entry.execute(tx).await?;
+    Ok(())
+}
+
+/// Returns the number of committed writes, and the stored JSON.
+async fn outcome(db: &SqlitePool) -> (i64, String) {
+    let writes = sqlx::query_scalar("SELECT count(*) FROM ledger");
+    let (_, record) = records(db).await.pop().unwrap_or_default();
+    let json = record.splitn(4, ' ').last().unwrap().to_owned();
+    (writes.fetch_one(db).await.unwrap(), json)
+}
+
+#[distributed_lock(once_per = "pay:{id}", ignore = [value], ttl = "30s", database = db, transaction = tx)]
+async fn generic<T: Serialize + DeserializeOwned>(
+    db: &SqlitePool,
+    id: u8,
+    value: T,
+) -> Result<T, Error> {
+    write(tx).await?;
+    Ok(value)
+}
+
+#[distributed_lock(once_per = "pay:{id}", ignore = [value], ttl = "30s", database = db, transaction = tx)]
+async fn in_json<T: Serialize + DeserializeOwned>(
+    db: &SqlitePool,
+    id: u8,
+    value: T,
+) -> anyhow::Result<Json<T>> {
+    write(tx).await?;
+    Ok(Json(value))
+}
+
+/// Returns `value` from both functions, and retries each with the other.
+async fn assert_outcome<T>(value: T, writes: i64, json: &str)
+where
+    T: Serialize + DeserializeOwned + Clone + Debug + PartialEq,
+{
+    for is_json in [false, true] {
+        let db = ledger().await;
+        for is_json in [is_json, !is_json] {
+            let call = async {
+                if is_json {
+                    in_json(&db, 1, value.clone()).await.unwrap().0
+                } else {
+                    generic(&db, 1, value.clone()).await.unwrap()
+                }
+            };
+            assert_eq!(alone().scope(call).await, value);
+        }
+        assert_eq!(outcome(&db).await, (writes, json.to_owned()));
+    }
+}
+
+#[tokio::test]
+async fn each_value_commits_unless_it_is_a_nested_err() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Receipt {
+        cents: u8,
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Status {
+        Refused,
+        Ok(u8),
+        Err(u8),
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Reply {
+        Ok(u8),
+        Err(u8),
+    }
+
+    assert_outcome(Receipt { cents: 5 }, 1, r#"{"Ok":{"cents":5}}"#).await;
+    assert_outcome((1, "0.10".to_owned()), 1, r#"{"Ok":[1,"0.10"]}"#).await;
+    assert_outcome(Status::Refused, 1, r#"{"Ok":"Refused"}"#).await;
+    assert_outcome(Reply::Err(2), 1, r#"{"Ok":{"Err":2}}"#).await;
+    assert_outcome(Ok::<Result<u8, u8>, u8>(Err(2)), 1, r#"{"Ok":{"Err":2}}"#).await;
+    assert_outcome(Err::<u8, u8>(2), 0, r#"{"Err":2}"#).await;
+    assert_outcome(Box::new(Err::<u8, u8>(2)), 0, r#"{"Err":2}"#).await;
+}
+
+#[tokio::test]
+async fn an_alias_can_put_any_type_into_a_nested_result() {
+    /// Stands for a `Json` that implements the traits of serde, like the one of sqlx.
+    #[derive(Serialize, Deserialize)]
+    struct Json<T>(T);
+    type Decided<T> = Result<Result<T, u8>, Error>;
+
+    macro_rules! assert_declines {
+        ($($output:tt)*) => {{
+            #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+            async fn pay(db: SqlitePool, id: u8) -> $($output)* {
+                write(tx).await?;
+                Ok(Err(2))
+            }
+
+            let db = ledger().await;
+            assert!(alone().scope(pay(db.clone(), 1)).await.unwrap().is_err());
+            assert_eq!(outcome(&db).await, (0, r#"{"Err":2}"#.to_owned()));
+        }};
+    }
+    assert_declines!(Decided<bool>);
+    assert_declines!(Decided<Option<u8>>);
+    assert_declines!(Decided<Json<u8>>);
+}
+
+#[tokio::test]
+async fn a_refusal_in_err_rolls_back_and_is_not_stored() {
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    async fn pay(db: &SqlitePool, id: u8) -> anyhow::Result<u8> {
+        write(tx).await?;
+        anyhow::bail!("the balance is too low")
+    }
+
+    let db = ledger().await;
+    alone().scope(pay(&db, 1)).await.unwrap_err();
+    assert_eq!(outcome(&db).await, (0, String::new()));
+}
+
+#[tokio::test]
+async fn only_a_function_that_can_decline_sets_a_savepoint() {
+    #[distributed_lock(once_per = "pay:{id}", ignore = [wrap], ttl = "30s", database = db, transaction = tx)]
+    async fn has_savepoint<T: Serialize + DeserializeOwned>(
+        db: &SqlitePool,
+        id: u8,
+        wrap: fn(bool) -> T,
+    ) -> Result<T, Error> {
+        let undo = sqlx::query("ROLLBACK TO lock_runtime_body");
+        Ok(wrap(undo.execute(tx).await.is_ok()))
+    }
+
+    let db = sqlite().await;
+    let nested = alone().scope(has_savepoint(&db, 1, Ok::<_, ()>));
+    assert_eq!(nested.await.unwrap(), Ok(true));
+    let plain = alone().scope(has_savepoint(&db, 2, u8::from));
+    assert_eq!(plain.await.unwrap(), 0);
+}
+
+/// A `MultiXact` outlives its transaction, and slows the row's later readers while an old snapshot is open.
+#[tokio::test]
+async fn payments_and_declines_on_an_existing_account_create_no_multixact() {
+    #[distributed_lock(key = "account", once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    async fn pay(db: &PgPool, id: u8) -> Result<Result<(), ()>, Error> {
+        book(tx, "account", "payment").await?;
+        Ok(if id == 3 { Err(()) } else { Ok(()) })
+    }
+
+    let (postgres, db) = start().await;
+    let age = "SELECT mxid_age(datminmxid) FROM pg_database WHERE datname = current_database()";
+    let before = postgres.query(age);
+    for id in 1..=4 {
+        let decided = alone().scope(pay(&db, id)).await.unwrap();
+        assert_eq!(decided.is_err(), id == 3);
+    }
+    assert_eq!(rows(&postgres), "3");
+    assert_eq!(postgres.query(age), before);
+}
