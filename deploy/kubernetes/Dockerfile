@@ -3,7 +3,7 @@
 #
 #     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.1.15 .
 #
-# It has not been built by us, as there was no container engine; the tests run the same programs without an image.
+# This image is untested. The tests run the same programs without an image.
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /src
 COPY . .
@@ -12,7 +12,7 @@ ENV RUSTUP_TOOLCHAIN=1.95.0
 RUN cargo build --release --locked --package lock-examples --features payments,tls --examples
 RUN cargo build --release --locked --package lockctl
 
-# Not smaller still: preStop runs `sleep`.
+# The `preStop` hook needs `sleep`, so a distroless image does not work.
 FROM debian:bookworm-slim
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build \

@@ -28,17 +28,14 @@ pub(crate) enum Pause {
 /// Charges the client and returns the ticket number. The result is committed together with the payment, so a retry gets
 /// the same ticket.
 #[distributed_lock(
-    idempotency_key = "order:{order.id}",
-    ttl = "30s",
+    once_per = "order:{id}",
+    ignore = [pause],
     wait = "30s",
-    max_hold = "1m",
-    remember = "24h",
     database = db,
     transaction = tx,
-    redis = optional,
 )]
-async fn pay(db: SqlitePool, order: Order) -> Result<i64> {
-    charge_and_issue(tx, order).await
+async fn pay(db: &SqlitePool, id: i64, pause: Pause) -> Result<i64> {
+    charge_and_issue(tx, Order { id, pause }).await
 }
 
 async fn pay_without_attribute(db: SqlitePool, order: Order) -> Result<i64> {
@@ -68,12 +65,12 @@ async fn charge_and_issue(tx: &mut SqliteConnection, order: Order) -> Result<i64
 
 /// Processes orders until standard input is closed.
 pub(crate) async fn serve(db: SqlitePool, has_attribute: bool) -> Result<()> {
-    // The processes do not share a Redis server. With `redis = optional`, the database provides mutual exclusion.
+    // The processes do not share a Redis server. With `once_per`, the database provides mutual exclusion.
     install(LockManager::in_memory())?;
     for line in stdin().lines() {
         let order: Order = serde_json::from_str(&line?)?;
         let ticket = if has_attribute {
-            pay(db.clone(), order).await?
+            pay(&db, order.id, order.pause).await?
         } else {
             pay_without_attribute(db.clone(), order).await?
         };

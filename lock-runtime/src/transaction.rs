@@ -1,7 +1,7 @@
 //! Database transactions that commit serially for each key, even if Redis fails.
 //!
-//! With `remember`, `cron` or `tick`, the work commits once for as long as its idempotency record is retained. Without
-//! them, each retry commits again.
+//! With `once_per`, `remember`, `cron` or `tick`, the work commits once for as long as its idempotency record is
+//! retained. Without them, each retry commits again.
 //!
 //! Use the attribute's `database` and `transaction` arguments, or
 //! [`LockRequest::transaction`](crate::LockRequest::transaction) in the builder API. Both need the table that

@@ -68,7 +68,8 @@ pub trait Session: Send + 'static {
 
     /// Runs one statement to completion, and returns the first column of its first row.
     ///
-    /// All parameters and columns are bytes. The placeholders `$1`, `$2` and so on first appear in ascending order.
+    /// All parameters and columns are bytes. The placeholders are `$1`, `$2` and so on. In SQLite's statements, they
+    /// first appear in ascending order.
     fn query(
         &mut self,
         sql: &'static str,

@@ -269,7 +269,8 @@ pub enum LockError {
         reason: Arc<str>,
     },
 
-    /// The commit got no response, so it may have succeeded. A retry is safe with `remember`, `cron` or `tick`.
+    /// The commit got no response, so it may have succeeded. A retry is safe with `once_per`, `remember`, `cron` or
+    /// `tick`.
     #[non_exhaustive]
     CommitUnknown {
         /// The lock key.

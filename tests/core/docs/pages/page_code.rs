@@ -23,7 +23,7 @@ const EXCERPTS: [(&str, &[&str]); 8] = [
         "docs/guide/payments.md",
         &[
             "tests/extended/docs/transactions/purchase.rs",
-            "tests/extended/docs/transactions/debit.rs",
+            "tests/extended/docs/transactions/bank.rs",
             "tests/extended/docs/transactions/transfer.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],

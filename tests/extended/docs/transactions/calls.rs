@@ -32,9 +32,9 @@ pub(super) mod webhook {
 }
 
 pub(super) mod transfer {
-    use lock_runtime::{IdempotencyKey, distributed_lock};
-    use sqlx::{PgPool, query};
+    #![expect(dead_code, reason = "the transfer needs only the debit's error type")]
 
+    include!("bank.rs");
     include!("transfer.rs");
 
     pub(crate) async fn send(
@@ -44,7 +44,10 @@ pub(super) mod transfer {
         to: i64,
         cents: u32,
     ) -> anyhow::Result<bool> {
-        Ok(transfer(db, id.parse()?, from, to, cents).await?.is_ok())
+        match transfer(db, id.parse()?, from, to, cents).await {
+            Err(PayError::Lock(error)) => Err(error.into()),
+            decided => Ok(decided?.is_ok()),
+        }
     }
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {

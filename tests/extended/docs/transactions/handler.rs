@@ -77,21 +77,43 @@ async fn each_outcome_has_its_status_even_without_redis() {
     }
     assert_eq!(postgres.query(BALANCE), "40");
 
+    postgres.query("UPDATE accounts SET cents = 70");
+    let retry = service.final_status(OTHER_KEY, 60).await;
+    assert_eq!(retry, 200, "a refusal in `Err` is not final");
+    assert_eq!(answer(service.send(KEY, 60).await).await.body, "40");
+    assert_eq!(postgres.query(BALANCE), "10");
+
     postgres.stop();
     assert_eq!(answer(service.send(KEY, 60).await).await.status, 503);
 }
 
 #[tokio::test]
-async fn a_debit_finishes_through_a_disconnect_and_a_rollout() {
+async fn a_disconnect_rolls_the_debit_back_and_the_retry_debits_once() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), account_with_100_cents().await);
+    let service = Service::start(&fleet, &postgres).await;
+    let (client, gate) = service.halfway(&postgres, &db).await;
+    drop(client);
+    fleet.assert_no_keys("account:7").await;
+
+    gate.rollback().await.unwrap();
+    let open = "SELECT count(*) FROM pg_stat_activity WHERE backend_xid IS NOT NULL";
+    until(&postgres, open, "0").await;
+    assert_eq!(postgres.query(BALANCE), "100");
+    assert_eq!(service.final_status(KEY, 60).await, 200);
+    assert_eq!(postgres.query(BALANCE), "40");
+}
+
+#[tokio::test]
+async fn a_debit_finishes_through_a_rollout() {
     let (fleet, (postgres, db)) = (Fleet::start(1), account_with_100_cents().await);
     let mut old = Service::start(&fleet, &postgres).await;
     let new = Service::start(&fleet, &postgres).await;
     let (client, gate) = old.halfway(&postgres, &db).await;
-    drop(client);
     old.process.terminate();
     assert_eq!(answer(new.send(KEY, 60).await).await.status, 429);
 
     gate.rollback().await.unwrap();
+    assert_eq!(answer(client).await.status, 200);
     assert!(old.process.finish().await.0.success());
     assert_eq!(postgres.query(BALANCE), "40");
     assert_eq!(new.final_status(KEY, 60).await, 200);
@@ -109,5 +131,18 @@ async fn a_crash_debits_nothing_and_the_retry_debits_once() {
 
     let new = Service::start(&fleet, &postgres).await;
     assert_eq!(new.final_status(KEY, 60).await, 200);
+    assert_eq!(postgres.query(BALANCE), "40");
+}
+
+#[tokio::test]
+async fn a_crash_of_the_database_debits_nothing_and_the_retry_debits_once() {
+    let (fleet, (mut postgres, db)) = (Fleet::start(1), account_with_100_cents().await);
+    let service = Service::start(&fleet, &postgres).await;
+    let (client, _gate) = service.halfway(&postgres, &db).await;
+    postgres.crash();
+    assert_eq!(answer(client).await.status, 500);
+    assert_eq!(postgres.query(BALANCE), "100");
+
+    assert_eq!(service.final_status(KEY, 60).await, 200);
     assert_eq!(postgres.query(BALANCE), "40");
 }

@@ -15,7 +15,6 @@ async fn open_database(url: &str) -> anyhow::Result<sqlx::PgPool> {
 use axum::extract::{Extension, Json, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use lock_runtime::LockError;
 
 /// Your authentication middleware inserts this into the request's extensions.
 #[derive(Clone)]
@@ -27,45 +26,30 @@ struct Order {
 }
 
 async fn purchase(
-    State(db): State<PgPool>,
+    State(bank): State<Bank>,
     Extension(Customer(customer)): Extension<Customer>,
     id: IdempotencyKey,
     Json(order): Json<Order>,
-) -> Result<StatusCode, AppError> {
-    match debit(db, customer, id, order.cents).await? {
-        Ok(()) => Ok(StatusCode::OK),
-        Err(Declined::LowBalance) => Ok(StatusCode::PAYMENT_REQUIRED),
-    }
+) -> Result<Json<i64>, PayError> {
+    let balance = bank.debit(customer, &id, order.cents).await?;
+    Ok(Json(balance))
 }
 
-enum AppError {
-    Lock(LockError),
-    Other(anyhow::Error),
-}
-
-impl From<anyhow::Error> for AppError {
-    fn from(error: anyhow::Error) -> Self {
-        match error.downcast() {
-            Ok(error) => Self::Lock(error),
-            Err(error) => Self::Other(error),
-        }
-    }
-}
-
-impl IntoResponse for AppError {
+impl IntoResponse for PayError {
     fn into_response(self) -> Response {
         match self {
+            Self::LowBalance => StatusCode::PAYMENT_REQUIRED.into_response(),
             Self::Lock(error) => error.into_response(),
-            Self::Other(error) => {
-                tracing::error!("request failed: {error:#}");
+            Self::Sql(error) => {
+                tracing::error!("query failed: {error}");
                 StatusCode::INTERNAL_SERVER_ERROR.into_response()
             }
         }
     }
 }
 
-fn payment_routes(db: PgPool) -> axum::Router {
+fn payment_routes(pool: PgPool) -> axum::Router {
     axum::Router::new()
         .route("/purchase", axum::routing::post(purchase))
-        .with_state(db)
+        .with_state(Bank { pool })
 }

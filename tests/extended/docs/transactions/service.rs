@@ -17,7 +17,7 @@ async fn publish(id: i64, message: &str) -> anyhow::Result<()> {
 }
 
 mod http {
-    include!("debit.rs");
+    include!("bank.rs");
     include!("purchase.rs");
 
     pub(super) async fn serve(locks: lock_runtime::LockManager, url: &str) -> anyhow::Result<()> {

@@ -16,7 +16,7 @@ async fn transfer(
     from: i64,
     to: i64,
     cents: u32,
-) -> anyhow::Result<Result<(), TransferDeclined>> {
+) -> Result<Result<(), TransferDeclined>, PayError> {
     query("INSERT INTO transfer_requests (sender, id) VALUES ($1, $2)")
         .bind(from)
         .bind(id.as_str())

@@ -29,27 +29,13 @@ diesel::table! {
     }
 }
 
-#[distributed_lock(
-    idempotency_key = "pay:{id}",
-    ttl = "8s",
-    max_hold = "30s",
-    remember = "24h",
-    database = db,
-    transaction = tx,
-)]
+#[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
 pub async fn with_sea_orm(db: DatabaseConnection, id: i64) -> Result<i64> {
     let booking = booking::ActiveModel { id: Set(id) };
     Ok(booking.insert(tx).await?.id)
 }
 
-#[distributed_lock(
-    idempotency_key = "pay:{id}",
-    ttl = "8s",
-    max_hold = "30s",
-    remember = "24h",
-    database = db,
-    transaction = tx,
-)]
+#[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
 pub async fn with_diesel(db: Pool<AsyncPgConnection>, id: i64) -> Result<usize> {
     let inserted = diesel::insert_into(bookings::table)
         .values(bookings::id.eq(id))

@@ -5,7 +5,7 @@
     reason = "the test needs neither the router nor its own pool"
 )]
 
-include!("../../../extended/docs/transactions/debit.rs");
+include!("../../../extended/docs/transactions/bank.rs");
 include!("../../../extended/docs/transactions/purchase.rs");
 
 use lock_runtime::LockManager;
@@ -18,9 +18,10 @@ async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
         .await?;
 
     // Each request has its own manager, which simulates another replica.
+    let bank = Bank { pool: db };
     let status = async |id: &str| {
         let (customer, order) = (Extension(Customer(7)), Json(Order { cents: 50 }));
-        let request = purchase(State(db.clone()), customer, id.parse()?, order);
+        let request = purchase(State(bank.clone()), customer, id.parse()?, order);
         let response = LockManager::in_memory().scope(request).await;
         anyhow::Ok(response.into_response().status())
     };
