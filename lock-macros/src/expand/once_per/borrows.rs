@@ -16,7 +16,7 @@ use crate::item::{Form, Function};
 use crate::key::Keys;
 use crate::params;
 
-pub(in crate::expand) fn borrows(function: &Function, keys: &Keys) -> bool {
+pub(crate) fn borrows(function: &Function, keys: &Keys) -> bool {
     function.signature.inputs.iter().any(|input| match input {
         FnArg::Receiver(receiver) => match &receiver.kind {
             ReceiverKind::Reference(_, lifetime, _) => lifetime.as_ref().is_none_or(is_borrow),
