@@ -150,7 +150,7 @@ pub(super) fn apply_defaults(options: &mut Options, seen: &[Ident], position: Sp
     if !has(seen, "wait") {
         options.wait = Wait::AtMost(Time::Known(DEFAULT_WAIT, position));
     }
-    if !has(seen, "redis") {
+    if !has(seen, "redis") || options.redis_unused.is_some() {
         options.redis_optional = Some(position);
     }
     if !has(seen, "release") {

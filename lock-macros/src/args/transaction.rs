@@ -1,10 +1,10 @@
 //! Parses the values of `database`, `transaction`, `isolation`, `redis` and `on_replay`.
 
-use proc_macro2::Span;
 use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::{Error, Expr, ExprLit, Ident, Lit, Result};
 
+use super::Options;
 use super::values::{check_quotes, is_word, quotes_error};
 
 pub(super) fn database(value: Expr) -> Result<Expr> {
@@ -56,14 +56,17 @@ pub(super) fn isolation(value: &Expr) -> Result<Ident> {
     }
 }
 
-pub(super) fn redis(value: &Expr) -> Result<Option<Span>> {
-    check_quotes("redis", value, &["required", "optional"])?;
-    match value {
-        value if is_word(value, "required") => Ok(None),
-        value if is_word(value, "optional") => Ok(Some(value.span())),
-        value => Err(Error::new_spanned(
+pub(super) fn redis(value: &Expr, options: &mut Options) -> Result<()> {
+    check_quotes("redis", value, &["required", "optional", "unused"])?;
+    if is_word(value, "optional") {
+        options.redis_optional = Some(value.span());
+    } else if is_word(value, "unused") {
+        options.redis_unused = Some(value.span());
+    } else if !is_word(value, "required") {
+        return Err(Error::new_spanned(
             value,
-            "`redis` must be `required` or `optional`: to choose the servers, use `manager` or `LOCK_NODES`",
-        )),
+            "`redis` must be `required`, `optional` or `unused`: to choose the servers, use `manager` or `LOCK_NODES`",
+        ));
     }
+    Ok(())
 }

@@ -48,7 +48,11 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
             );
         }
         if let Some(position) = options.once_per {
-            let once = quote_spanned!(Span::mixed_site()=> __lock_once);
+            let once = if options.redis_unused.is_some() {
+                quote_spanned!(Span::mixed_site()=> __lock_once.without_redis())
+            } else {
+                quote_spanned!(Span::mixed_site()=> __lock_once)
+            };
             set("for_once_per", position, once);
         }
         if options.transaction.is_some() && options.lease.is_none() {

@@ -24,6 +24,7 @@ pub struct OncePer {
     request_error: Option<Arc<str>>,
     /// Why the first invalid value cannot be part of the key.
     key_error: Option<Arc<str>>,
+    redis_is_unused: bool,
 }
 
 impl OncePer {
@@ -52,6 +53,13 @@ impl OncePer {
         })
     }
 
+    /// Implements `redis = unused`, which the builder API does not offer.
+    #[must_use]
+    pub fn without_redis(mut self) -> Self {
+        self.redis_is_unused = true;
+        self
+    }
+
     /// Hashes the parameters like a tuple. Trailing `None`s are left out, so that a function can gain a parameter.
     fn request_hash(&mut self) -> Result<Box<[u8]>, Arc<str>> {
         if let Some(error) = self.request_error.take() {
@@ -72,6 +80,7 @@ impl LockRequest<Remember> {
             remember.request_hash = Some(once.request_hash());
             remember.key_error = once.key_error;
             remember.is_once_per = true;
+            remember.redis_is_unused = once.redis_is_unused;
         }
         self
     }

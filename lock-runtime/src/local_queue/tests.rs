@@ -18,6 +18,7 @@ use crate::telemetry::{CallLosses, Meters};
 use crate::util::time;
 
 const NEEDS: HandoverNeeds = HandoverNeeds {
+    name: "test",
     redis_is_optional: false,
     has_priority: false,
     ttl: Duration::from_secs(8),

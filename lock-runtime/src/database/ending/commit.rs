@@ -158,8 +158,10 @@ fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
 
 fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
     if may_be_idle_timeout(lease, &error) {
+        let is_unused = lease.options.redis_is_unused();
+        let redis = if is_unused { "unused" } else { "optional" };
         error.message = format!(
-            "{error} (with `redis = optional`, the function must not pause for longer than its ttl of {:?} between two statements)",
+            "{error} (with `redis = {redis}`, the function must not pause for longer than its ttl of {:?} between two statements)",
             lease.options.ttl
         );
     }

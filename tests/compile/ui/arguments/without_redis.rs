@@ -30,4 +30,9 @@ async fn no_pool(db: String) -> Result<(), LockError> {
     Ok(())
 }
 
+#[distributed_lock(key = "k", remember = "1h", database = db, transaction = tx, redis = unused)]
+async fn unused_without_once_per(db: ()) -> Result<(), LockError> {
+    Ok(())
+}
+
 fn main() {}

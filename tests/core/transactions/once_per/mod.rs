@@ -5,6 +5,7 @@ mod borrows;
 mod ordinary;
 mod results;
 mod shapes;
+mod without_redis;
 
 use super::*;
 use futures_util::future::BoxFuture;
