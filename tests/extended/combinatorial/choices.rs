@@ -41,7 +41,7 @@ const ENDS: &str =
 static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
     use Choice::*;
     let kinds = "plain, keys, permits, every, cron, tick, remember, remember + keys, remember + keys + once_per, remember + keys + once_per + borrowed";
-    let stores = "redis, database, transaction, repeatable_read, serializable, redis = optional";
+    let stores = "redis, database, transaction, repeatable_read, serializable, redis = optional, redis = unused";
     let is_new = |name: &&str| ![kinds, stores].join(", ").split(", ").any(|it| it == *name);
     let settings: Vec<_> = SETTINGS.into_iter().filter(is_new).collect();
     let steps: Vec<_> = (1..=14).map(|step| format!("statement {step}")).collect();
@@ -126,6 +126,7 @@ impl Case {
     pub(super) fn earlier_store(&self) -> &'static str {
         match self.get(Choice::Store) {
             "redis = optional" => "transaction",
+            "redis = unused" => "redis = optional",
             store
                 if self.has(Choice::Kind, "keys")
                     || self.has(Choice::Setting, "release = background") =>
@@ -148,7 +149,9 @@ impl Case {
             "redis" => &[][..],
             "database" => &["database"],
             "transaction" => &["database", "transaction"],
-            "redis = optional" => &["database", "transaction", "redis = optional"],
+            "redis = optional" | "redis = unused" => {
+                &["database", "transaction", "redis = optional"]
+            }
             _ => &["database", "transaction", "isolation"],
         });
         arguments
@@ -172,6 +175,10 @@ impl Case {
             ),
             (self.has(Body, "point"), self.has(Kind, "remember")),
             (self.has(Body, "decline"), self.has(Kind, "once_per")),
+            (
+                self.has(Store, "redis = unused"),
+                self.has(Kind, "once_per"),
+            ),
             (
                 self.has(Kind, "once_per"),
                 self.is_simplest(Setting) && !self.has(Body, "point"),
@@ -235,6 +242,11 @@ impl fmt::Display for Case {
 
 pub(super) fn is_transaction(store: &str) -> bool {
     !matches!(store, "redis" | "database")
+}
+
+/// Whether the store keeps its rows locked, and so runs without Redis.
+pub(super) fn locks_rows(store: &str) -> bool {
+    matches!(store, "redis = optional" | "redis = unused")
 }
 
 /// The index of a choice, and that of its value.

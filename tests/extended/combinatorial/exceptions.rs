@@ -1,6 +1,6 @@
 //! When a rule does not hold. A page must state each exception, and it applies only if its cause is in the history.
 
-use super::choices::{Choice, is_transaction};
+use super::choices::{Choice, is_transaction, locks_rows};
 use super::history::{Call, MOMENT, SECOND_JOB, Span, Story};
 use super::rules::Broken::{self, *};
 use super::rules::overlapped;
@@ -39,10 +39,9 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
                 // A call can stall between its lock and its body, so `second` may have taken the lock first.
                 let began = first.span.from.min(second.span.from);
                 let is_deleted = story.happened_within("redis is empty", began, second.span.end());
-                let lock_rows = [first, second]
-                    .iter()
-                    .all(|it| it.store == "redis = optional");
-                (is_deleted || has_no_shared_redis(story))
+                let lock_rows = locks_rows(first.store) && locks_rows(second.store);
+                let skips_redis = [first.store, second.store].contains(&"redis = unused");
+                (is_deleted || skips_redis || has_no_shared_redis(story))
                     && (!lock_rows || first.has_cancelled_begin)
             })
         },

@@ -1,6 +1,6 @@
 //! Covers each pair of values. A pair with an event, a neighbour or a moment only counts if that really happened.
 
-use super::choices::{Case, Choice, Value, all_values, draw, is_transaction};
+use super::choices::{Case, Choice, Value, all_values, draw, is_transaction, locks_rows};
 use super::history::{MOMENT, Story};
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ fn may_happen(case: &Case) -> bool {
     if moment == "before" {
         return !case.has(Event, "the enclosing lock is lost");
     }
-    let is_optional = store == "redis = optional";
+    let is_optional = locks_rows(store);
     let needs_redis = case.has(Nodes, "shared") && !(is_optional && case.is_simplest(Around));
     let has_database = !case.is_simplest(Store) || !case.is_simplest(Inside);
     let is_stopped = match case.get(Earlier) {

@@ -1,6 +1,6 @@
 //! The rules. The fifth one, that everything ends, is checked while a case is [played](super::play).
 
-use super::choices::{Case, Choice, is_transaction};
+use super::choices::{Case, Choice, is_transaction, locks_rows};
 use super::history::{Answer, Call, SECOND_JOB, Story};
 use lock_runtime::LockError;
 
@@ -227,7 +227,7 @@ fn mutual_exclusion(
     of_key: &[&Call],
 ) -> impl Iterator<Item = Broken> + use<> {
     let allowed = usize::from(story.case.has(Choice::Kind, "permits"));
-    let needs_redis = story.case.has(Choice::Nodes, "shared") && call.store != "redis = optional";
+    let needs_redis = story.case.has(Choice::Nodes, "shared") && !locks_rows(call.store);
     let had_no_redis = call.body.is_some_and(|body| {
         let mut outages = story.spans("redis is away");
         outages.any(|outage| outage.from < call.span.from && body.from < outage.end())

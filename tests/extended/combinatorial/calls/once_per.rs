@@ -70,6 +70,7 @@ macro_rules! functions {
         functions! {
             $rest:
             optional("redis = optional",)
+            unused("redis = unused", redis = unused)
             required("transaction", redis = required)
             repeatable_read("repeatable_read", redis = required, isolation = repeatable_read)
             serializable("serializable", redis = required, isolation = serializable)

@@ -61,6 +61,8 @@ async fn the_docs_match_the_emitted_telemetry_and_keys_only_appear_at_debug_leve
     check_metrics(&nodes);
     check_spans(&recorder);
     check_events(&recorder);
+    let span = recorder.calls("unused").pop().expect("it has a span");
+    assert_eq!(span.fields["outcome"], "done");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::metrics_recorder::counter;
 use super::scenario::SECRET;
-use lock_runtime::{LockManager, LockRequest};
+use lock_runtime::{LockManager, LockRequest, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, eventually};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -22,6 +22,7 @@ async fn counted(metric: &str, outcome: &str) {
 pub(super) async fn cause_every_outcome() {
     results().await;
     without_redis().await;
+    redis_unused().await;
     replaced_mark().await;
     let in_doubt = request(&LockManager::in_memory(), "k")
         .remember(HOUR)
@@ -123,4 +124,29 @@ async fn without_redis() {
         let counted = counter("lock_calls_without_redis_total", &[("name", "optional")]);
         assert_eq!(counted, Some(expected));
     }
+}
+
+/// It is counted like any transaction, and never as an outage.
+async fn redis_unused() {
+    #[distributed_lock(once_per = "pay:{id}", redis = unused, name = "unused", database = db, transaction = _tx)]
+    async fn pay(db: &sqlx::SqlitePool, id: &str) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    let db = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+    let db = db.connect("sqlite::memory:").await.unwrap();
+    lock_runtime::transaction::create_table(&db).await.unwrap();
+    let locks = LockManager::unavailable();
+    locks.scope(pay(&db, SECRET)).await.unwrap();
+
+    let name = ("name", "unused");
+    for (metric, outcome) in [
+        ("lock_acquisitions_total", "acquired"),
+        ("lock_transactions_total", "committed"),
+        ("lock_results_total", "fresh"),
+    ] {
+        let is_counted = || counter(metric, &[name, ("outcome", outcome)]) == Some(1);
+        eventually(DEADLINE, metric, is_counted).await;
+    }
+    assert_eq!(counter("lock_calls_without_redis_total", &[name]), None);
 }
