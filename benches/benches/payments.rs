@@ -40,18 +40,20 @@ enum Way {
     Optional,
     Background,
     OncePer,
+    Unused,
     WithDecline,
     CheckedPlainSql,
     CheckedWithKey,
     CheckedWithoutKey,
 }
 
-const WAYS: [(Way, &str); 6] = [
+const WAYS: [(Way, &str); 7] = [
     (Way::PlainSql, "plain SQL"),
     (Way::TwoAttributes, "two attributes"),
     (Way::Optional, "`redis = optional`"),
     (Way::Background, "and `release = background`"),
     (Way::OncePer, "`once_per`"),
+    (Way::Unused, "`once_per` with `redis = unused`"),
     (Way::WithDecline, "`once_per` with a decline"),
 ];
 
@@ -136,6 +138,12 @@ async fn once_per(shop: &Shop, account: i64, id: i64) -> Result<i64, Error> {
 }
 
 #[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+    transaction = tx, redis = unused)]
+async fn unused(shop: &Shop, account: i64, id: i64) -> Result<i64, Error> {
+    debit(tx, READ, account, id).await
+}
+
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
     transaction = tx)]
 async fn with_decline(shop: Shop, account: i64, id: i64) -> Result<Result<i64, ()>, Error> {
     debit(tx, READ, account, id).await.map(Ok)
@@ -170,6 +178,7 @@ async fn customer(
             Way::Optional => optional(shop, account, id).await?,
             Way::Background => background(shop, account, id).await?,
             Way::OncePer => once_per(&shop, account, id).await?,
+            Way::Unused => unused(&shop, account, id).await?,
             Way::WithDecline => with_decline(shop, account, id).await?.unwrap_or_default(),
             Way::CheckedWithKey => with_account_key(shop, account, id).await?,
             Way::CheckedWithoutKey => without_account_key(shop, account, id).await?,
@@ -206,9 +215,9 @@ async fn other_queries(db: &PgPool) -> Result<Vec<Duration>, Error> {
     Ok(times)
 }
 
-/// The ways take turns, so that a slow moment of the machine affects all of them.
+/// The shops share the tasks. The ways take turns, so that a slow moment of the machine affects all of them.
 async fn rates(
-    shop: &Shop,
+    shops: &[Shop],
     ways: &[(Way, &str)],
     tasks: usize,
     accounts: i64,
@@ -218,15 +227,16 @@ async fn rates(
         for (place, (way, _)) in ways.iter().copied().enumerate() {
             let began = Instant::now();
             let paying = async {
-                let calls = turn(std::slice::from_ref(shop), way, tasks, accounts).await?;
+                let calls = turn(shops, way, tasks / shops.len(), accounts).await?;
                 Ok::<_, Error>(number(calls.len()) / began.elapsed().as_secs_f64())
             };
-            let (rate, other) = tokio::try_join!(paying, other_queries(&shop.db))?;
+            let (rate, other) = tokio::try_join!(paying, other_queries(&shops[0].db))?;
             rates[place].push(rate);
             others[place].extend(other);
         }
     }
-    println!("\ntasks: {tasks}, accounts: {accounts}");
+    let replicas = shops.len();
+    println!("\nreplicas: {replicas}, tasks: {tasks}, accounts: {accounts}");
     for (place, (_, name)) in ways.iter().copied().enumerate() {
         let ratios = rates[place]
             .iter()
@@ -288,10 +298,10 @@ async fn main() -> Result<(), Error> {
         machine(),
         load()
     );
-    for (tasks, accounts) in [(1, 1000), (64, 1000), (64, 1)] {
-        rates(&shops[0], &WAYS, tasks, accounts).await?;
+    for (replicas, tasks, accounts) in [(1, 1, 1000), (1, 64, 1000), (1, 64, 1), (4, 64, 1)] {
+        rates(&shops[..replicas], &WAYS, tasks, accounts).await?;
     }
-    rates(&shops[0], &CHECKED_WAYS, 64, 1).await?;
+    rates(&shops[..1], &CHECKED_WAYS, 64, 1).await?;
     longest_waits(&shops).await?;
     overload::compare(&shops[0].locks, &database).await?;
     let is_balanced =
