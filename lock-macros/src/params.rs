@@ -179,11 +179,14 @@ fn mention<'a>(name: &Ident, attrs: impl Iterator<Item = &'a Attribute>) -> Toke
     quote_spanned!(Span::mixed_site()=> #attrs let _ = &#name;)
 }
 
+/// Whether the attribute can remove its parameter.
+pub(crate) fn is_conditional(attr: &Attribute) -> bool {
+    attr.path().is_ident("cfg") || attr.path().is_ident("cfg_attr")
+}
+
 /// Returns the attributes for a statement that uses a parameter.
 fn use_attributes<'a>(name: &Ident, attrs: impl Iterator<Item = &'a Attribute>) -> TokenStream {
-    // Copy the conditional-compilation attributes, because they can remove the parameter.
-    let attrs =
-        attrs.filter(|attr| attr.path().is_ident("cfg") || attr.path().is_ident("cfg_attr"));
+    let attrs = attrs.filter(|attr| is_conditional(attr));
     // Clippy reports the use of a name that begins with an underscore.
     let allowed = name
         .to_string()

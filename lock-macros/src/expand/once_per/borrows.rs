@@ -7,7 +7,8 @@ use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens;
 use syn::punctuated::Punctuated;
 use syn::{
-    FnArg, GenericArgument, Lifetime, Pat, PathArguments, ReceiverKind, Token, Type, TypeParamBound,
+    FnArg, GenericArgument, Lifetime, Pat, PatType, PathArguments, ReceiverKind, Token, Type,
+    TypeParamBound,
 };
 
 use super::places::places;
@@ -25,8 +26,7 @@ pub(crate) fn borrows(function: &Function, keys: &Keys) -> bool {
         },
         FnArg::Typed(parameter) => {
             let is_reference = matches!(&*parameter.ty, Type::Reference(_));
-            has_borrow(&parameter.ty)
-                && (is_reference || body_takes(&parameter.pat, function, keys))
+            has_borrow(&parameter.ty) && (is_reference || body_takes(parameter, function, keys))
         }
     })
 }
@@ -71,9 +71,14 @@ fn has_borrowed_argument(arguments: &PathArguments) -> bool {
     })
 }
 
-/// Whether the whole parameter moves into the body. A key can consume it first, a pattern can skip its borrowed part,
-/// and a future that the user has written captures only what it mentions.
-fn body_takes(pattern: &Pat, function: &Function, keys: &Keys) -> bool {
+/// Whether the whole parameter moves into the body. `cfg` can remove it, a key can consume it first, a pattern can skip
+/// its borrowed part, and a future that the user has written captures only what it mentions.
+fn body_takes(parameter: &PatType, function: &Function, keys: &Keys) -> bool {
+    if parameter.attrs.iter().any(params::is_conditional) {
+        return false;
+    }
+
+    let pattern = &*parameter.pat;
     let original = params::original_pattern(pattern, &function.body.content());
     let original = original.as_ref().unwrap_or(pattern);
     if !matches!(original, Pat::Wild(_)) && skips_a_part(original.to_token_stream()) {
@@ -90,11 +95,11 @@ fn body_takes(pattern: &Pat, function: &Function, keys: &Keys) -> bool {
     matches!(function.form, Form::Async) || !names.is_empty() && names.iter().all(is_mentioned)
 }
 
-/// Whether a pattern contains `_` or `..`.
+/// Whether a pattern contains `_`, `..` or `&`, which copies a value out of its reference.
 fn skips_a_part(pattern: TokenStream) -> bool {
     pattern.into_iter().any(|tree| match &tree {
         TokenTree::Group(group) => skips_a_part(group.stream()),
         TokenTree::Ident(name) => name == "_",
-        tree => is_punct(tree, '.'),
+        tree => is_punct(tree, '.') || is_punct(tree, '&'),
     })
 }

@@ -8,10 +8,14 @@ use syn::{Error, Result};
 use super::places::{Place, places};
 use crate::args::Args;
 use crate::groups::is_punct;
-use crate::item::Function;
+use crate::item::{Form, Function};
 
 pub(super) fn check(args: &Args, function: &Function, variable: &Ident) -> Result<()> {
-    let body = without_rebindings(function.body.content());
+    let body = match &function.form {
+        Form::Async => &function.body,
+        Form::Future(future) => &future.block,
+    };
+    let body = without_rebindings(body.content());
     check_queries(args, &body, variable)?;
 
     let mut ignored = args.options.ignore.iter();

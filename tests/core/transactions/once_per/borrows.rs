@@ -122,6 +122,21 @@ async fn a_borrow_counts_only_if_it_reaches_the_body() {
     assert!(!finishes(|shop| captured(shop, ORDER)).await);
 }
 
+#[tokio::test]
+async fn a_borrow_that_is_copied_or_compiled_out_does_not_count() {
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = shop.db, transaction = _tx)]
+    async fn copied(shop: Shop, (&id, cents): (&u8, u8)) -> Done {
+        shop.gate.pass().await
+    }
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = shop.db, transaction = _tx)]
+    async fn compiled_out(shop: Shop, id: u8, #[cfg(not(test))] note: Option<&str>) -> Done {
+        shop.gate.pass().await
+    }
+
+    assert!(finishes(|shop| copied(shop, (&1, 1))).await);
+    assert!(finishes(|shop| compiled_out(shop, 1)).await);
+}
+
 #[async_trait::async_trait]
 trait Service {
     async fn by_reference(&self, id: u8) -> Done;
@@ -129,6 +144,7 @@ trait Service {
     async fn with_placeholder(self: Arc<Self>, id: u8, note: Option<&str>) -> Done;
     async fn with_pattern(self: Arc<Self>, order: Order<'_>) -> Done;
     async fn owned(self: Arc<Self>, id: impl Serialize + Send + 'static) -> Done;
+    async fn with_pool_in_pattern(shop: Shop, id: u8) -> Done;
 }
 
 #[async_trait::async_trait]
@@ -157,6 +173,11 @@ impl Service for Shop {
     async fn owned(self: Arc<Self>, id: impl Serialize + Send + 'static) -> Done {
         self.gate.pass().await
     }
+
+    #[distributed_lock(once_per = "pay:{id}", ignore = [gate], ttl = "30s", database = db, transaction = _tx)]
+    async fn with_pool_in_pattern(Shop { db, gate }: Shop, id: u8) -> Done {
+        gate.pass().await
+    }
 }
 
 #[tokio::test]
@@ -166,6 +187,7 @@ async fn the_lifetime_that_async_trait_adds_is_no_borrow() {
     assert!(!finishes(|shop| Arc::new(shop).with_placeholder(1, None)).await);
     assert!(finishes(|shop| Arc::new(shop).with_pattern(ORDER)).await);
     assert!(finishes(|shop| Arc::new(shop).owned(1)).await);
+    assert!(finishes(|shop| Shop::with_pool_in_pattern(shop, 1)).await);
 }
 
 #[tokio::test]
