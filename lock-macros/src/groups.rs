@@ -47,7 +47,7 @@ pub(crate) fn with_visible_groups_before_body(item: &TokenStream) -> TokenStream
     rebuilt
 }
 
-fn has_invisible(tokens: &TokenStream) -> bool {
+pub(crate) fn has_invisible(tokens: &TokenStream) -> bool {
     tokens.clone().into_iter().any(|tree| match tree {
         TokenTree::Group(group) => {
             group.delimiter() == Delimiter::None || has_invisible(&group.stream())

@@ -72,7 +72,6 @@ mod shapes {
         }
 
         #[distributed_lock(once_per = "pay:{id}", database = self.accounts.pool(), transaction = tx)]
-        #[expect(clippy::needless_borrow, reason = "`&mut tx` is under test")]
         async fn getter(&self, id: &str, cents: i64) -> Result<i64, Error> {
             self.accounts.take(&mut tx, self.fee).await?;
             self.accounts.take(&mut tx, cents).await
