@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Acquirer, Grants, WaitingCaller};
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
-use crate::local_queue::{LocalQueue, NextTurn};
+use crate::local_queue::{Function, LocalQueue, NextTurn};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, longest_attempt};
 use crate::telemetry::CALL_LINES;
@@ -35,7 +35,7 @@ impl WithoutRedis {
 
 impl Acquirer {
     /// Warns if a call with `redis = unused` and one that needs Redis both have a turn for `key`. Each call checks after
-    /// it has got its own turn, so the later of the two finds the other.
+    /// it has recorded its own, so the later of the two finds the other.
     pub(super) fn warn_of_shared_key(&self, options: &LockOptions, key: &LockKey) {
         let (name, unused) = if options.redis_is_unused() {
             match self.queue.function_with_turn(key) {
@@ -63,6 +63,13 @@ impl Acquirer {
 }
 
 impl WaitingCaller<'_> {
+    pub(super) fn function(&self) -> Function {
+        Function {
+            name: self.options.name,
+            redis_is_optional: self.options.redis_is_optional,
+        }
+    }
+
     /// Waits for the call's turns, and returns grants that exist on no node.
     pub(super) async fn without_redis(&self) -> Result<Grants, NotAcquired> {
         let quorum = &self.acquirer.quorum;

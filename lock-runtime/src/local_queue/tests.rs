@@ -13,12 +13,11 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Lookup, ResultLookup, StoredResult, StoredValue};
 use crate::quorum::expiry::Expiry;
-use crate::quorum::{NotAcquired, Origin, Tenure};
+use crate::quorum::{Grant, NotAcquired, Origin, Tenure};
 use crate::telemetry::{CallLosses, Meters};
 use crate::util::time;
 
 const NEEDS: HandoverNeeds = HandoverNeeds {
-    name: "test",
     redis_is_optional: false,
     has_priority: false,
     ttl: Duration::from_secs(8),
@@ -48,7 +47,7 @@ impl Fixture {
 
     fn join(&self, until: Until) -> Result<Turn, Result<QueuePosition, LockError>> {
         let now = time::now().into_std();
-        self.queue.join(&self.key, NEEDS, until, now)
+        self.queue.join(&self.key, NEEDS, None, until, now)
     }
 
     fn turn(&self) -> Turn {
@@ -128,7 +127,7 @@ fn keys_do_not_wait_for_each_other() {
     let now = time::now().into_std();
     let other = fixture
         .queue
-        .join(&"other".into(), NEEDS, Until::Forever, now);
+        .join(&"other".into(), NEEDS, None, Until::Forever, now);
     assert!(other.is_ok(), "{other:?}");
 }
 
@@ -308,4 +307,19 @@ async fn a_step_does_not_look_at_all_waiters() {
     }
     drop(turn);
     assert!(fixture.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_is_handed_to_a_leaving_caller_goes_to_the_next_one() {
+    let (fixture, locks) = (Fixture::new(), crate::LockManager::in_memory());
+    let grant = Grant::without_nodes(&locks.inner.quorum, &fixture.key, GRACE);
+    let turn = fixture.turn();
+    let mut leaving = fixture.position(Until::Forever);
+    let next = fixture.position(Until::Forever);
+    leaving.turn.close();
+
+    let kept = turn.hand_over(grant.expect("an owner"), |_, _| true);
+    assert!(kept.is_none());
+    let next = next.now_or_never().expect("it has the turn");
+    assert!(next.expect("no error").grant.is_some());
 }
