@@ -24,7 +24,8 @@
 //!    `redis = optional` or SQLite, it keeps the first transaction open instead, so the rows stay locked and later
 //!    callers wait for them.
 //! 4. After the body, one statement replaces the owner and writes the idempotency record. It fails if the owner has
-//!    changed or the row has a new result. The latest claim therefore wins, without relying on clocks.
+//!    changed, so the latest claim wins without relying on clocks. It also fails if the row has a new record, except
+//!    for an in-doubt marker, which it replaces.
 //!
 //! A pool can hand out a connection with a leftover transaction, for example after a cancelled `pool.begin()` in sqlx
 //! 0.8.6. In PostgreSQL, step 1 commits that transaction first.

@@ -27,13 +27,14 @@ WITH ended AS (
     WHERE claim.owner = $5
         -- This setting is local to the body's transaction, so it is gone if the body has ended that itself.
         AND current_setting('lock_runtime.transaction', true) = 'open'
-        -- Never replace a result that a function without `transaction` has stored since the claim. An in-doubt marker
-        -- is replaced, because this transaction may be recording the side effect that is in doubt.
+        -- Never replace a result, or a later version's record, that a function without `transaction` has stored since
+        -- the claim. An in-doubt marker is replaced, because this transaction may be recording the side effect that is
+        -- in doubt. So is a job's run, which the claim has found to be an earlier one.
         AND (
             claim.key = $2
             AND length($3) > 0
-            -- The first eight bytes of the records `1 result …` and `1 novalue …`, which `receipt.rs` describes.
-            AND substr(claim.receipt, 1, 8) IN ('1 result', '1 novalu')
+            -- The first six bytes of an in-doubt marker and of a job run, which `receipt.rs` describes.
+            AND substr(claim.receipt, 1, 6) NOT IN ('1 mark', '1 run ')
             AND claim.receipt_ends_ms > {now_ms}
         ) IS NOT TRUE
     RETURNING owner
