@@ -119,3 +119,27 @@ async fn an_early_commit_leaves_a_marker_even_if_the_records_statement_is_reject
     }
     assert_eq!(rows(&postgres), "2");
 }
+
+#[tokio::test]
+async fn a_failed_commit_says_whether_it_may_have_succeeded() {
+    let (postgres, db) = start().await;
+    let gate = |action| {
+        postgres.query(&format!("CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {action}; RETURN NULL; END'"))
+    };
+    let failure = async || {
+        let locks = alone();
+        let call = locks.lock("account").ttl(TTL).transaction(&db);
+        let ended = call.run(|tx, _| Box::pin(book(tx, "account", ""))).await;
+        assert_eq!(locks.shutdown(Duration::ZERO).await.stopped, 0);
+        ended.unwrap_err()
+    };
+
+    gate("RAISE serialization_failure");
+    postgres.query("CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()");
+    assert_eq!(failure().await.http_status(), 503);
+
+    gate("PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60)");
+    let error = failure().await;
+    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+    assert!(error.http_status() == 500 && !error.is_outage());
+}

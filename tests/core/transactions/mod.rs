@@ -4,17 +4,21 @@ mod advice;
 mod cards;
 mod client_key;
 mod durability;
+mod early_end;
 mod failed_commit;
 mod idempotency_key;
 mod once_per;
 mod optional;
 mod outage;
+mod records;
 mod rule;
 mod runtime_end;
 mod support;
 mod sweep;
 mod table;
 mod ticks;
+mod unusable;
+mod without_tokio;
 
 use support::*;
 

@@ -79,3 +79,39 @@ async fn without_renewal_the_body_ends_after_its_ttl() {
     let error = call.await.unwrap_err();
     assert!(matches!(error, LockError::Lost { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn a_payment_continues_on_a_full_redis() {
+    lock_tests::logs::capture();
+    let ((postgres, db), fleet) = (start().await, lock_tests::Fleet::start(1));
+    let locks = fleet.patient_manager().await;
+    fleet.servers()[0].set_config("maxmemory", "1");
+
+    for is_fresh in [true, false] {
+        let lock = account(&locks, TTL).remember(HOUR).transaction(&db);
+        let paid = lock.run(|tx, _| Box::pin(book(tx, "account", ""))).await;
+        assert_eq!(paid.unwrap().unwrap().is_fresh, is_fresh);
+    }
+    assert_eq!(rows(&postgres), "1");
+    assert!(lock_tests::logs::captured().contains("continues without Redis"));
+}
+
+#[tokio::test]
+async fn the_body_continues_if_a_rival_takes_its_lock_on_a_majority() {
+    let ((postgres, db), fleet) = (start().await, lock_tests::Fleet::start(3));
+    let locks = fleet.patient_manager().await;
+    let lock = account(&locks, TTL).transaction(&db);
+    let booked = lock.run(|tx, lease| {
+        Box::pin(async move {
+            // The first node fails, so that its response is neither a grant nor a holder.
+            fleet.servers()[0].kill();
+            for server in &fleet.servers()[1..] {
+                server.command::<()>(&["SET", "account", "a rival"]);
+            }
+            drop(lease.extend().await);
+            book(tx, "account", "").await
+        })
+    });
+    booked.await.unwrap().unwrap();
+    assert_eq!(rows(&postgres), "1");
+}

@@ -71,12 +71,10 @@ fn a_body_is_reported_once_with_or_without_its_caller() {
     }
 }
 
-#[test]
-fn a_commit_is_reported() {
-    logs::capture();
+/// Ends a runtime while one of its calls waits for a commit.
+fn abandon_commit(locks: &LockManager) -> Postgres {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-    let locks = alone();
-    let _postgres = runtime.block_on(async {
+    runtime.block_on(async {
         let (postgres, db) = start().await;
         let gate = hold_commits(&postgres, &db).await;
         let call = locks.lock("k").name("debit").ttl(TTL).transaction(db);
@@ -87,8 +85,14 @@ fn a_commit_is_reported() {
         }
         tokio::spawn(async move { (pending::<()>().await, gate) });
         postgres
-    });
-    drop(runtime);
+    })
+}
+
+#[test]
+fn a_commit_is_reported() {
+    logs::capture();
+    let locks = alone();
+    let _postgres = abandon_commit(&locks);
     assert_reported("debit", &locks, 1);
 }
 
@@ -169,4 +173,40 @@ fn a_runtime_in_a_thread_local_does_not_abort_the_process() {
         RUNTIME.with(|runtime| runtime.block_on(start_body))
     });
     assert_eq!(thread.join().unwrap().stats().failed_without_caller, 1);
+}
+
+#[test]
+fn a_caller_that_outlives_the_runtime_gets_an_error() {
+    let runtime = paused_runtime();
+    let mut call = Box::pin(runtime.block_on(async { alone() }).scope(pay(1)));
+    runtime.block_on(async { timeout(SECOND, &mut call).await.unwrap_err() });
+    drop(runtime);
+
+    let error = futures_executor::block_on(call).unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert!(error.to_string().contains("runtime"), "{error}");
+}
+
+/// After an abandoned commit, each transaction first reads `pg_stat_activity`.
+#[test]
+fn the_check_for_stalled_commits_is_skipped_only_if_it_is_forbidden() {
+    lock_tests::require_own_process();
+    let postgres = abandon_commit(&alone());
+    postgres.query("CREATE USER guest; GRANT ALL ON ledger, lock_claims_v1 TO guest");
+
+    Runtime::new().unwrap().block_on(async {
+        let db = connect(&postgres.url().replace("tests@", "guest@"), 1).await;
+        let call = || {
+            let lock = alone().lock("other").ttl(TTL).transaction(&db);
+            lock.run(|tx, _| Box::pin(book(tx, "other", "")))
+        };
+
+        postgres.query("ALTER VIEW pg_stat_activity RENAME wait_event TO renamed");
+        let error = call().await.unwrap_err();
+        assert!(error.to_string().contains("wait_event"), "{error}");
+
+        postgres.query("ALTER VIEW pg_stat_activity RENAME renamed TO wait_event");
+        postgres.query("REVOKE SELECT ON pg_stat_activity FROM PUBLIC");
+        call().await.unwrap().unwrap();
+    });
 }

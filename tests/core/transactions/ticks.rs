@@ -218,3 +218,34 @@ async fn redis_learns_of_a_run_during_which_it_went_away() {
             .is_already_done()
     );
 }
+
+#[tokio::test]
+async fn redis_learns_of_the_latest_run_after_each_outage() {
+    let (_postgres, db) = start().await;
+    let fleet = Fleet::of([lock_tests::RedisServer::options().password("secret")]);
+    let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+    let allow = |rule| server.command::<()>(&["ACL", "SETUSER", "default", rule]);
+    let last_tick = async || Some(locks.inspect("job").await.ok()?.last_run?.tick);
+
+    for ticks in [[1, 2], [3, 4]] {
+        // The server still responds to a ping, so the manager tries to deliver the record and fails.
+        allow("resetkeys");
+        for tick in ticks {
+            run(locks.lock("job").tick(tick), &db).await.unwrap();
+        }
+        server.command::<()>(&["ACL", "LOG", "RESET"]);
+        let has_tried = || {
+            !server
+                .command::<Vec<redis::Value>>(&["ACL", "LOG"])
+                .is_empty()
+        };
+        eventually(DEADLINE, "a delivery fails", has_tried).await;
+
+        allow("allkeys");
+        let is_known = async || last_tick().await == Some(ticks[1]);
+        eventually_async(DEADLINE, "Redis has the run", is_known).await;
+
+        // The delivery task ends after half a second, so the next outage has to start another.
+        tokio::time::sleep(Duration::from_millis(700)).await;
+    }
+}

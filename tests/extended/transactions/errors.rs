@@ -78,21 +78,6 @@ async fn a_failed_or_ended_transaction_does_not_count_as_committed() {
 }
 
 #[tokio::test]
-async fn a_failed_commit_says_whether_it_may_have_succeeded() {
-    let (postgres, db) = start().await;
-    let gate = |action| {
-        postgres.query(&format!("CREATE OR REPLACE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {action}; RETURN NULL; END'"))
-    };
-    gate("RAISE serialization_failure");
-    postgres.query("CREATE CONSTRAINT TRIGGER gate AFTER INSERT ON ledger INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()");
-    assert_eq!(failure(&db, "SELECT 1").await.http_status(), 503);
-    gate("PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60)");
-    let error = failure(&db, "SELECT 1").await;
-    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
-    assert!(error.http_status() == 500 && !error.is_outage());
-}
-
-#[tokio::test]
 async fn a_lock_inside_a_transaction_is_refused() {
     #[distributed_lock(key = "outer", ttl = "30s", database = bank.db, transaction = _tx)]
     async fn outer(bank: &Bank) -> Result<(), Error> {

@@ -1,7 +1,6 @@
 //! Transactions with each driver and pool, and combined with other features.
 
 mod drivers;
-mod early_end;
 mod enclosing;
 mod errors;
 mod inside;

@@ -3,7 +3,8 @@
 use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
-use lock_tests::{DEADLINE, eventually, logs};
+use lock_runtime::transaction::{Database, DatabaseError};
+use lock_tests::{DEADLINE, Fleet, Mode, eventually, logs};
 use std::pin::pin;
 use tokio::sync::Notify;
 
@@ -169,4 +170,68 @@ async fn a_transaction_that_is_not_polled_is_reported() {
         }
     });
     locks.scope(batch).await.unwrap();
+}
+
+/// A database that rejects each login after six seconds. It does no I/O, so a test can pause the clock.
+struct SlowToReject;
+
+impl Database for SlowToReject {
+    type Session = <PgPool as Database>::Session;
+
+    async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        Err(DatabaseError::new(Some("28P01"), "it had its turn"))
+    }
+}
+
+async fn slow_turn(locks: &LockManager, key: u32) -> LockError {
+    let lock = locks.lock(key).ttl(Duration::from_secs(15));
+    let call = lock.transaction(SlowToReject);
+    let call = call.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
+    call.await.unwrap_err()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_outlasts_the_timeout_gets_all_its_turns_and_is_logged() {
+    logs::capture();
+    let locks = alone();
+    let batch = |_| join_all((0..10).map(|key| slow_turn(&locks, key)));
+    for error in locks.lock("leader").run(batch).await.unwrap() {
+        assert!(error.to_string().contains("it had its turn"), "{error}");
+    }
+    assert!(logs::captured().contains("still waiting for other transactions"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_shutdown_ends_the_wait_for_a_turn() {
+    let locks = alone();
+    let leader = locks.lock("leader").on_lost(lock_runtime::OnLost::Continue);
+    let ended = leader.run(async |_| {
+        let mut unpolled = pin!(slow_turn(&locks, 1));
+        assert!(lock_tests::dropped_after(1, &mut unpolled).await.is_none());
+        // The shutdown continues after its first poll.
+        let shutdown = async {
+            lock_tests::dropped_after(1, locks.shutdown(Duration::ZERO)).await;
+        };
+        waiting(slow_turn(&locks, 2), shutdown).await
+    });
+    let error = ended.await.unwrap();
+    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_transaction_waits_through_an_outage_of_its_own_lock() {
+    let ((postgres, db), fleet) = (start().await, Fleet::start(1).behind_proxies());
+    let inner = fleet.patient_manager().await;
+    fleet.proxies()[0].set(Mode::Refuse);
+
+    let call = async |_| {
+        let mut call = pin!(inner.scope(single(&db, 1)));
+        let early = tokio::time::timeout(Duration::from_millis(300), &mut call);
+        early.await.expect_err("it waits");
+        fleet.proxies()[0].set(Mode::Pass);
+        call.await
+    };
+    alone().lock("leader").run(call).await.unwrap().unwrap();
+    assert_eq!(rows(&postgres), "1");
 }

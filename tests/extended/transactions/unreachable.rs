@@ -279,3 +279,18 @@ async fn stored_results_errors_and_shutdown_work_during_an_outage() {
     );
     assert_eq!((report.stopped, report.left), (0, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_result_that_is_stored_during_the_wait_for_the_database_is_replayed() {
+    let (locks, db) = (alone(), Arc::new(BackAt(Instant::now() + 10 * SECOND)));
+    assert_down(call(account(&locks), &db).await);
+
+    let pay = || locks.lock("pay").ttl(TTL).wait(HOUR).remember(HOUR);
+    let waiting = pay().database(&db).run(|_| async { Ok::<_, ()>(1) });
+    let (waited, other) = tokio::join!(waiting, async {
+        sleep(SECOND).await;
+        pay().run(|_| async { Ok::<_, ()>(7) }).await
+    });
+    assert!(other.unwrap().unwrap().is_fresh);
+    assert_eq!(waited.unwrap().unwrap().value, 7);
+}

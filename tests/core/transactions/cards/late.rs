@@ -120,6 +120,18 @@ async fn a_late_result_is_stored_after_a_rejected_login() {
 }
 
 #[tokio::test]
+async fn a_result_that_is_still_unstored_after_a_shutdown_is_logged() {
+    logs::capture();
+    let ((postgres, db), locks) = (start().await, alone());
+    unconfirmed(&locks, &db, "pay", 1).await;
+    locks.shutdown(Duration::ZERO).await;
+
+    let is_logged = || logs::captured().contains("the process no longer tries");
+    eventually(DEADLINE, "it gives up", is_logged).await;
+    assert!(postgres.query(RECEIPT).starts_with("1 mark"));
+}
+
+#[tokio::test]
 async fn a_success_without_a_point_of_no_return_warns_that_it_has_replaced_a_mark() {
     logs::capture();
     let (_postgres, db) = start().await;
@@ -141,6 +153,19 @@ async fn a_success_without_a_point_of_no_return_warns_that_it_has_replaced_a_mar
             warnings
         );
     }
+}
+
+#[tokio::test]
+async fn on_replay_applies_to_a_result_that_a_rival_stored_first() {
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", database = db, on_replay = |n| n + 100)]
+    async fn overtaken(db: PgPool) -> Result<u32, Error> {
+        let rival = tokio::spawn(pay(db.clone(), 500, Provider::Charges(7)));
+        rival.await.unwrap()?;
+        Ok(1)
+    }
+
+    let (_postgres, db) = start().await;
+    assert_eq!(alone().scope(overtaken(db)).await.unwrap(), 107);
 }
 
 #[tokio::test]

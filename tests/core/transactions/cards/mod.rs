@@ -1,5 +1,6 @@
 //! `database` without `transaction`, and `nothing_happened`.
 
+mod cancelled_point;
 mod earlier_markers;
 mod faulty;
 mod late;

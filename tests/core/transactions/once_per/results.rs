@@ -171,3 +171,18 @@ async fn payments_and_declines_on_an_existing_account_create_no_multixact() {
     assert_eq!(rows(&postgres), "3");
     assert_eq!(postgres.query(age), before);
 }
+
+#[tokio::test]
+async fn a_decline_is_stored_if_the_function_requires_redis() {
+    #[distributed_lock(once_per = "pay:{id}", ignore = [reason], redis = required, ttl = "30s", database = db, transaction = tx)]
+    async fn pay(db: &PgPool, id: u8, reason: u8) -> Result<Result<(), u8>, Error> {
+        book(tx, "account", "").await?;
+        Ok(Err(reason))
+    }
+
+    let (postgres, db) = start().await;
+    for reason in [1, 2] {
+        assert_eq!(alone().scope(pay(&db, 1, reason)).await.unwrap(), Err(1));
+    }
+    assert_eq!(rows(&postgres), "0");
+}

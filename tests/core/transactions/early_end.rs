@@ -101,3 +101,16 @@ async fn a_rollback_by_sqlite_leaves_no_doubt() {
     assert!(matches!(error, LockError::Lost { .. }), "{error}");
     assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
 }
+
+#[tokio::test]
+async fn a_marker_that_cannot_be_written_is_logged() {
+    lock_tests::logs::capture();
+    let (postgres, _) = start().await;
+    let db = any(&postgres.url()).await;
+    find_rows_locked(&postgres, "NEW.owner = 'none'");
+
+    let error = call(&db, "pay", "COMMIT", true).await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    let line = "ERROR message=transaction ended early, and a retry may repeat its work";
+    assert!(lock_tests::logs::captured().contains(line));
+}
