@@ -6,7 +6,7 @@
 //! 4. **Not lost.** Once all is healthy, the work gets done, or an error names what a person must do. Work that is done does not run again.
 //! 5. **It ends**, and leaves no lock, connection or task.
 //! 6. **Mutual exclusion.** Bodies of one key do not overlap, none begins without its lock, and no lock is taken inside a transaction.
-//! 7. **Errors are true.** A decline or an error that promises a rollback has no commit behind it. `InDoubt` and `InvalidCall` have a cause.
+//! 7. **Errors are true.** A decline or an error that promises a rollback has no commit behind it. `InDoubt`, `InvalidCall` and `Lost` have a cause.
 //!
 //! `LOCK_CASE` replaces the generated cases with the one that a failure has printed.
 

@@ -1,7 +1,7 @@
 //! The rules. The fifth one, that everything ends, is checked while a case is [played](super::play).
 
 use super::choices::{Case, Choice, is_transaction, locks_rows};
-use super::history::{Answer, Call, SECOND_JOB, Story};
+use super::history::{Answer, Call, MOMENT, SECOND_JOB, Story};
 use lock_runtime::LockError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -245,6 +245,16 @@ fn mutual_exclusion(
     ])
 }
 
+/// `Lost` needs a fault, a limit or an early end. Replicas that share no Redis also take each other's claims.
+fn may_be_lost(story: &Story, call: &Call, of_key: &[&Call]) -> bool {
+    let mut events = story.events.iter();
+    let follows_fault = events
+        .any(|(name, span)| ![MOMENT, SECOND_JOB].contains(name) && span.from < call.span.end());
+    let is_rival = |it: &&Call| it.replica != call.replica && it.span.overlaps(call.span);
+    let has_rival = story.case.has(Choice::Nodes, "separate") && of_key.iter().any(is_rival);
+    follows_fault || call.has_outlived_ttl || call.has_cancelled_begin || has_rival
+}
+
 fn errors_are_true(
     story: &Story,
     call: &Call,
@@ -273,6 +283,7 @@ fn errors_are_true(
     let lacks_cause = |error: Option<&LockError>, may_be_invalid: bool| match error {
         Some(LockError::InvalidCall { .. }) => !may_be_invalid,
         Some(LockError::InDoubt { .. }) => !may_be_half_done,
+        Some(LockError::Lost { .. }) => !may_be_lost(story, call, of_key),
         _ => false,
     };
     let point = call.point.as_ref().and_then(|point| point.as_ref().err());
