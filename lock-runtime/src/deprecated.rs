@@ -275,34 +275,4 @@ impl ServerReport {
 
 #[cfg(test)]
 #[expect(deprecated)]
-mod tests {
-    use std::time::Duration;
-
-    use crate::Verdict::Free;
-    use crate::{Holding, LockManager, Shutdown, memory};
-
-    #[tokio::test(start_paused = true)]
-    async fn a_program_with_the_old_names_gets_the_same_values() {
-        let builder = LockManager::builder().node(memory()).holder_label("web-1");
-        let locks = builder.connections_per_node(4).build().expect("valid");
-        assert_eq!(locks.inspect("a").await.expect("a key").verdict(), Free);
-
-        let ttl = Duration::from_secs(8);
-        let lease = locks.lock("a").ttl(ttl).acquire().await.expect("free");
-        let inspection = locks.inspect("a").await.expect("a key");
-        let holding: &Holding = inspection.nodes()[0].holding().expect("held");
-        assert_eq!((inspection.key(), holding.remaining()), ("a", Some(ttl)));
-        let forced = locks.force_release("a").await.expect("a key");
-        assert_eq!(forced.nodes()[0].taken_from(), Some(holding.owner()));
-        drop(lease);
-
-        let report = locks.check().await;
-        let finding = &report.findings()[0];
-        assert_eq!(finding.found(), finding.summary);
-        assert_eq!(finding.risk(), finding.impact);
-        assert_eq!(finding.change(), finding.fix);
-
-        let Shutdown { stopped, .. } = locks.shutdown(ttl).await;
-        assert_eq!(stopped, 0);
-    }
-}
+mod tests;
