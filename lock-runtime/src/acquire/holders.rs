@@ -181,3 +181,24 @@ impl Observation {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LockManager;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_observed_holders_have_a_bound() {
+        let (locks, holders) = (LockManager::in_memory(), Holders::default());
+        let quorum = &locks.inner.quorum;
+        for key in 0..=MAX_KEYS {
+            let holder = Holder {
+                owner: LockOwner((*b"a rival").into()),
+                remaining: None,
+            };
+            let options = &locks.lock(key).options;
+            holders.observe(quorum, options, Some(holder), quorum.runtime.now());
+        }
+        assert!((1..=MAX_KEYS).contains(&holders.seen.locked().len()));
+    }
+}

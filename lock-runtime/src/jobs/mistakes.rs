@@ -164,3 +164,23 @@ fn warn_of_shared_key(options: &LockOptions, other: &str) {
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LockManager;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_keys_that_a_manager_tracks_have_a_bound() {
+        let locks = LockManager::in_memory();
+        for key in 0..=MAX_KEYS {
+            let options = &locks.lock(key).every(LONGEST_ROLLOUT).options;
+            check_settings(&locks.inner, options);
+            time_displaced(&locks.inner, options);
+        }
+
+        let tracked = 1..=MAX_KEYS;
+        assert!(tracked.contains(&locks.inner.jobs.locked().len()));
+        assert!(tracked.contains(&locks.inner.displaced_jobs.locked().len()));
+    }
+}

@@ -277,3 +277,52 @@ async fn a_release_that_was_given_up_is_left_until_its_lock_expires() {
     sleep(TTL).await;
     assert_eq!(locks.shutdown(Duration::ZERO).await.left, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_release_beyond_a_full_backlog_fails_at_once_and_is_retried() {
+    let ([node], locks) = manager();
+    let mut leases = hold(&locks, 2_000, TTL).await;
+    let last = leases.pop().expect("a lease");
+    locks.inner.quorum.backlogs.leave_room_for(10);
+    node.set_speed(SPEED);
+    drop(leases);
+
+    let error = last.release().await.expect_err("the backlog is full");
+    assert!(error.to_string().contains("too many requests"), "{error}");
+    sleep(TTL / 2).await;
+    assert_eq!(node.keys(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_grant_of_two_is_an_outage() {
+    let ([_, down], locks) = manager();
+    down.set_speed(DOWN);
+    let error = locks.lock("k").ttl(TTL).acquire().await.expect_err("down");
+    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+}
+
+/// The lock of a transaction with `redis = optional`.
+fn optional(locks: &LockManager) -> crate::LockRequest {
+    let mut request = locks.lock("k").ttl(TTL).redis_is_optional();
+    request.options.storage = crate::options::Storage::Transaction;
+    request
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_continues_without_redis_while_renewals_are_late() {
+    let ([node], locks) = manager();
+    locks.inner.quorum.capacity.set_renewals_are_late(true);
+    let _lease = optional(&locks).acquire().await.expect("it has its rows");
+    assert_eq!(node.keys(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_behind_a_call_that_waits_for_redis_is_busy() {
+    let ([node], locks) = manager();
+    node.set_speed(DOWN);
+    tokio::spawn(locks.lock("k").ttl(TTL).wait_forever().acquire());
+    sleep(SECOND).await;
+
+    let error = optional(&locks).acquire().await.expect_err("it is queued");
+    assert!(error.is_busy(), "{error}");
+}

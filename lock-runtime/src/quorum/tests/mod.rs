@@ -48,6 +48,7 @@ macro_rules! not_used {
 
 mod admission;
 mod bursts;
+mod health;
 mod majority;
 mod storm;
 mod vanished;
