@@ -1,4 +1,4 @@
-//! This file has only one test, because a process can install only one manager.
+//! Each test needs its own process, because a process can install only one manager.
 
 use lock_runtime::{LockError, LockManager, installed};
 
@@ -18,4 +18,18 @@ async fn without_an_installed_manager_calls_return_an_error() {
     lock_runtime::install(LockManager::in_memory()).expect("the first manager");
     assert!(installed().is_ok());
     lock_runtime::install(LockManager::in_memory()).expect_err("a second manager");
+}
+
+/// It starts itself again, with an invalid variable.
+#[test]
+fn an_invalid_environment_is_named() {
+    if std::env::var_os("LOCK_NODES").is_some() {
+        return println!("{}", installed().unwrap_err());
+    }
+
+    let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+    again.args(["--nocapture", "an_invalid_environment_is_named"]);
+    let output = again.env("LOCK_NODES", "ftp://nowhere").output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("variables are invalid"), "{output:?}");
 }

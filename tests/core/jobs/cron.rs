@@ -5,6 +5,7 @@ mod dialects;
 use super::TTL;
 use super::pods::*;
 use lock_runtime::{Cron, LockError, LockManager, distributed_lock};
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::SystemTime;
 use tokio::time::{sleep, timeout};
 
@@ -176,4 +177,39 @@ async fn the_builder_keeps_catch_up_when_the_zone_is_set_afterwards() {
     let job = pod().lock("job").cron("0 3 * * *").catch_up(6 * HOUR);
     let due = job.zone("UTC").run(async |lease| lease.due()).await;
     assert_eq!(due.unwrap(), Some(time("02 03:00")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clock_outside_of_the_calendar_is_an_error() {
+    set_clock(time("01 00:00") + DAY * 366 * 10_000);
+    let job = pod().lock("job").cron("0 3 * * *").run(|_| work());
+    let error = job.await.unwrap_err();
+    assert!(error.to_string().contains("correct the clock"), "{error}");
+}
+
+#[tokio::test]
+async fn a_call_that_waits_through_an_outage_continues_in_the_next_window() {
+    let fleet = lock_tests::Fleet::start(1).behind_proxies();
+    let locks = fleet.patient_manager().await;
+    fleet.proxies()[0].set(lock_tests::Mode::Refuse);
+
+    let job = locks.lock("job").ttl(TTL).wait(HOUR).cron("* * * * * *");
+    let job = tokio::spawn(job.run(|_| async {}));
+    lock_tests::stays(SECOND * 3 / 2, "it waits", || !job.is_finished()).await;
+
+    fleet.proxies()[0].set(lock_tests::Mode::Pass);
+    job.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_does_not_run_if_each_window_closes_during_its_acquisition() {
+    let reads = AtomicU32::new(0);
+    let racing = move || time("01 00:00") + MINUTE * reads.fetch_add(1, SeqCst);
+    let builder = LockManager::builder().node(lock_runtime::memory());
+    let locks = builder.wall_clock(racing).build().unwrap();
+
+    let job = locks.lock("job").cron("* * * * *").run(|_| work());
+    let error = job.await.unwrap_err();
+    assert!(matches!(error, LockError::NotDue { .. }), "{error}");
+    assert!(begun().is_empty());
 }

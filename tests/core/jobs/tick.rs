@@ -133,3 +133,27 @@ async fn contradicting_options_are_refused() {
         assert!(matches!(error, LockError::InvalidTtl { .. }), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_finished_tick_that_queues_behind_a_failing_one_does_not_run_again() {
+    let locks = LockManager::in_memory();
+    let job = |tick: u32, outcome: Result<(), ()>| {
+        let job = locks.lock("job").ttl(TTL).wait(TTL).tick(tick);
+        job.run(move |_| async move {
+            sleep(Duration::from_millis(1)).await;
+            outcome
+        })
+    };
+    job(1, Ok(())).await.unwrap().unwrap();
+
+    let (_, again) = tokio::join!(biased; job(2, Err(())), job(1, Ok(())));
+    assert!(again.unwrap_err().is_already_done());
+}
+
+#[test]
+fn a_number_and_a_time_are_different_ticks() {
+    let time = UNIX_EPOCH + Duration::from_millis(7);
+    assert_eq!(Tick::from(7_u32), Tick::from(7_u64));
+    assert_ne!(Tick::from(7_u32), Tick::from(8_u32));
+    assert_ne!(Tick::from(7_u32), Tick::from(time));
+}

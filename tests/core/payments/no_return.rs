@@ -173,3 +173,17 @@ async fn it_needs_remember_and_a_body_that_finishes() {
         assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_lease_that_outlives_its_call_cannot_withdraw_the_marker() {
+    let locks = LockManager::in_memory();
+    let call = locks.lock("k").remember(HOUR).run(async |lease| {
+        lease.point_of_no_return().await.unwrap();
+        Err::<(), _>(lease)
+    });
+    let lease = call.await.unwrap().unwrap_err();
+
+    let error = lease.nothing_happened().await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert!(locks.inspect("k").await.unwrap().doubt.is_some());
+}

@@ -68,3 +68,19 @@ async fn only_a_lock_from_after_the_point_stops_its_function() {
     let ended = LockManager::in_memory().scope(pay()).await;
     assert_eq!(ended.unwrap(), (true, false));
 }
+
+/// Another macro can run code after the upper attribute has returned, so the lower lock must still stop the function.
+#[tokio::test(start_paused = true)]
+async fn a_lock_behind_another_macro_stops_the_function_after_its_point() {
+    #[distributed_lock(key = "pay", remember = "1h", lease = lease)]
+    #[tracing::instrument]
+    #[distributed_lock(key = "account", ttl = "8s", extend = false)]
+    async fn pay() -> Result<(), LockError> {
+        lease.point_of_no_return().await?;
+        sleep(Duration::from_secs(20)).await;
+        Ok(())
+    }
+
+    let error = LockManager::in_memory().scope(pay()).await.unwrap_err();
+    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+}

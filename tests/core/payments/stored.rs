@@ -93,6 +93,18 @@ async fn a_cluster_stores_and_clears_results() {
     }
 }
 
+#[tokio::test]
+async fn no_payment_runs_if_the_fencing_tokens_of_its_key_are_used_up() {
+    let (fleet, locks) = start(1).await;
+    let largest = (1_u64 << 53) - 1;
+    set(&fleet.servers()[0], "{k}:fence", &largest.to_string());
+
+    let lock = locks.lock("k").ttl(TTL).remember(HOUR);
+    let call = lock.run(|_| async { Err::<(), _>("the body ran") });
+    let error = call.await.unwrap_err();
+    assert!(error.to_string().contains("fencing token"), "{error}");
+}
+
 /// The token of the result is ahead of the clock, so the caller needs a second proposal.
 #[tokio::test]
 async fn a_result_on_a_minority_is_settled_with_the_life_that_it_has_left() {

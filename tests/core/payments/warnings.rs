@@ -111,6 +111,30 @@ async fn a_result_that_changes_on_its_way_back_gets_a_warning() {
         Paid { id: u8 },
         Refunded { id: u8 },
     }
+    #[derive(Serialize, Deserialize)]
+    struct Pair(u8, u8);
+    #[derive(Serialize, Deserialize)]
+    struct OtherPair(u8, u8);
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Pairs {
+        First(Pair),
+        Second(OtherPair),
+    }
+    /// JSON stores each alias as the variant before it.
+    #[derive(Serialize, Deserialize)]
+    enum Renamed {
+        Tuple(u8, u8),
+        #[serde(rename(serialize = "Tuple"))]
+        TupleAlias(u8, u8),
+        Struct {
+            id: u8,
+        },
+        #[serde(rename(serialize = "Struct"))]
+        StructAlias {
+            id: u8,
+        },
+    }
     logs::capture();
     let locks = LockManager::in_memory();
     let mut calls = 0;
@@ -135,6 +159,13 @@ async fn a_result_that_changes_on_its_way_back_gets_a_warning() {
     check!(Twins::Refunded { id: 1 }, 1);
     check!(Some(f64::NAN), 1);
     check!(Some(None::<u8>), 1);
+    check!(vec![Some(1), None], 0);
+    check!(vec![Some(None::<u8>)], 1);
+    check!(vec![Pairs::First(Pair(1, 2))], 0);
+    check!(vec![Pairs::Second(OtherPair(1, 2))], 1);
+    check!(vec![Renamed::Tuple(1, 2), Renamed::Struct { id: 1 }], 0);
+    check!(vec![Renamed::TupleAlias(1, 2)], 1);
+    check!(vec![Renamed::StructAlias { id: 1 }], 1);
 }
 
 /// The line of the log after the caller has hung up, with the spans around it.

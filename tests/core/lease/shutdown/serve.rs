@@ -147,3 +147,17 @@ fn forgetting_to_await_is_a_warning() {
     });
     assert!(!has_started);
 }
+
+#[tokio::test(start_paused = true)]
+async fn dropping_serve_does_not_stop_a_server_in_another_task() {
+    let locks = LockManager::in_memory();
+    let (send, signal) = tokio::sync::oneshot::channel();
+    let serve = locks.serve(|stop| {
+        send.send(stop).unwrap();
+        pending::<io::Result<()>>()
+    });
+    tokio::time::timeout(SECOND, serve).await.unwrap_err();
+
+    let stop = signal.await.unwrap();
+    tokio::time::timeout(60 * SECOND, stop).await.unwrap_err();
+}

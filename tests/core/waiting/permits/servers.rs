@@ -181,3 +181,17 @@ async fn a_released_permit_is_left_to_an_older_waiter_first() {
     last.release().await.unwrap();
     take(&locks, 2, 2).await;
 }
+
+#[tokio::test]
+async fn an_outage_fails_a_call_for_one_of_many_free_permits_at_once() {
+    let fleet = Fleet::start(1);
+    let locks = fleet.patient_manager().await;
+    let request = || locks.lock("k").ttl(TTL).permits(100);
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        held.push(request().acquire().await.unwrap());
+    }
+
+    fleet.servers()[0].kill();
+    assert!(request().acquire().await.unwrap_err().is_outage());
+}
