@@ -221,6 +221,9 @@ async fn redis_learns_of_a_run_during_which_it_went_away() {
 
 #[tokio::test]
 async fn redis_learns_of_the_latest_run_after_each_outage() {
+    /// A manager tries to deliver its records twice a second.
+    const AFTER_NEXT_DELIVERY: Duration = Duration::from_millis(700);
+
     let (_postgres, db) = start().await;
     let fleet = Fleet::of([lock_tests::RedisServer::options().password("secret")]);
     let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
@@ -233,19 +236,13 @@ async fn redis_learns_of_the_latest_run_after_each_outage() {
         for tick in ticks {
             run(locks.lock("job").tick(tick), &db).await.unwrap();
         }
-        server.command::<()>(&["ACL", "LOG", "RESET"]);
-        let has_tried = || {
-            !server
-                .command::<Vec<redis::Value>>(&["ACL", "LOG"])
-                .is_empty()
-        };
-        eventually(DEADLINE, "a delivery fails", has_tried).await;
+        tokio::time::sleep(AFTER_NEXT_DELIVERY).await;
 
         allow("allkeys");
         let is_known = async || last_tick().await == Some(ticks[1]);
         eventually_async(DEADLINE, "Redis has the run", is_known).await;
 
-        // The delivery task ends after half a second, so the next outage has to start another.
-        tokio::time::sleep(Duration::from_millis(700)).await;
+        // The delivery task ends when it finds no record, so the next outage has to start another.
+        tokio::time::sleep(AFTER_NEXT_DELIVERY).await;
     }
 }

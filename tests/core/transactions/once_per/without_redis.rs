@@ -1,5 +1,7 @@
 //! `redis = unused`, beside real Redis servers. Each test runs on PostgreSQL and on SQLite.
 
+mod shared_key;
+
 use super::*;
 use futures_util::FutureExt;
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
@@ -300,6 +302,20 @@ async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_en
 }
 
 #[tokio::test]
+async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
+    on_each_database(async |bank, _| {
+        let running = Running::start(|work| unused(bank.clone(), 1, work)).await;
+        let queued = bank.queue(2);
+        running.finish().await.unwrap();
+        bank.locks.shutdown(DEADLINE).await;
+
+        let error = lock_error(queued.await);
+        assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_long_pause_and_an_early_end_have_errors_that_do_not_name_another_value() {
     #[distributed_lock(once_per = "pay:{id}", ttl = "1s", redis = unused, database = db, transaction = _tx)]
     async fn pauses(db: &PgPool, id: u8) -> Result<(), Error> {
@@ -342,85 +358,6 @@ async fn a_function_that_needs_redis_gets_its_own_lock_and_none_inside_it() {
         assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
         let error = lock_error(unused(bank.clone(), 3, inside("account")).await);
         assert!(matches!(error, LockError::AlreadyHeld { .. }), "{error}");
-    })
-    .await;
-}
-
-const SHARED_KEY: &str = "WARN message=function needs Redis but shares a key";
-
-#[tokio::test]
-async fn a_lock_on_the_same_key_is_reported_whichever_call_is_first() {
-    logs::capture();
-    on_each_database(async |bank, fleet| {
-        let names = [["a", "b", "c", "d"], ["e", "f", "g", "h"]][usize::from(bank.is_postgres)];
-        let lock = |name| bank.locks.lock("account").name(name).ttl(TTL).wait(TTL);
-        let assert_reported = |name| {
-            let lines = logged(&format!("name={name:?} payment="));
-            let is_advice = |line: &str| line.starts_with(SHARED_KEY) && line.contains("::unused");
-            assert!(matches!(&*lines, [line] if is_advice(line)), "{lines:?}");
-        };
-
-        let lease = lock(names[0]).acquire().await.unwrap();
-        unused(bank.clone(), 1, nothing()).await.unwrap();
-        unused(bank.clone(), 2, nothing()).await.unwrap();
-        assert_reported(names[0]);
-
-        // This call gets its turn from the first one, while the payment is running.
-        let mut queued = lock(names[1]).acquire().boxed();
-        assert!((&mut queued).now_or_never().is_none());
-        let running = Running::start(|work| unused(bank.clone(), 3, work)).await;
-        lease.release().await.unwrap();
-        queued.await.unwrap().release().await.unwrap();
-        assert_reported(names[1]);
-
-        lock(names[2]).run(|_| async {}).await.unwrap();
-        assert_reported(names[2]);
-        running.finish().await.unwrap();
-
-        // This call is still waiting for another replica.
-        let replica = fleet.patient_manager().await;
-        let _held = replica
-            .lock("account")
-            .ttl(TTL)
-            .wait(TTL)
-            .acquire()
-            .await
-            .unwrap();
-        let mut waiting = lock(names[3]).acquire().boxed();
-        assert!((&mut waiting).now_or_never().is_none());
-        unused(bank.clone(), 4, nothing()).await.unwrap();
-        assert_reported(names[3]);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_transaction_on_the_same_key_is_reported_only_if_it_needs_redis() {
-    logs::capture();
-    on_each_database(async |bank, fleet| {
-        let before = logged(SHARED_KEY);
-        let running = Running::start(|work| unused(bank.clone(), 1, work)).await;
-        let waiting = tokio::spawn(optional(bank.clone(), 2, nothing()));
-        eventually(DEADLINE, "it has its lock", || {
-            fleet.nodes_with("account") >= 2
-        })
-        .await;
-        bank.locks
-            .lock("other key")
-            .run(|_| async {})
-            .await
-            .unwrap();
-        let queued = bank.queue(3);
-        running.finish().await.unwrap();
-        queued.await.unwrap();
-        waiting.await.unwrap().unwrap();
-        assert_eq!(logged(SHARED_KEY), before);
-
-        let running = Running::start(|work| unused(bank.clone(), 4, work)).await;
-        let mut waiting = required(bank.clone(), 5, nothing()).boxed();
-        assert!((&mut waiting).now_or_never().is_none());
-        assert!(logged(SHARED_KEY).concat().contains("::required"));
-        running.finish().await.unwrap();
     })
     .await;
 }

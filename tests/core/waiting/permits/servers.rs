@@ -185,13 +185,16 @@ async fn a_released_permit_is_left_to_an_older_waiter_first() {
 #[tokio::test]
 async fn an_outage_fails_a_call_for_one_of_many_free_permits_at_once() {
     let fleet = Fleet::start(1);
-    let locks = fleet.patient_manager().await;
-    let request = || locks.lock("k").ttl(TTL).permits(100);
+    let (other, locks) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let acquire = |locks: &LockManager| locks.lock("k").ttl(TTL).permits(100).acquire();
+    // The second manager meets a permit of the first one, and then learns how many are free.
     let mut held = Vec::new();
-    for _ in 0..3 {
-        held.push(request().acquire().await.unwrap());
+    for (locks, count) in [(&other, 50), (&locks, 20)] {
+        for _ in 0..count {
+            held.push(acquire(locks).await.unwrap());
+        }
     }
 
     fleet.servers()[0].kill();
-    assert!(request().acquire().await.unwrap_err().is_outage());
+    assert!(acquire(&locks).await.unwrap_err().is_outage());
 }
