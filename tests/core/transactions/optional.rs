@@ -87,10 +87,8 @@ async fn a_payment_continues_on_a_full_redis() {
     let locks = fleet.patient_manager().await;
     fleet.servers()[0].set_config("maxmemory", "1");
 
-    // Only a fenced call asks whether the server has room, which it needs for its token.
-    for (is_fenced, is_fresh) in [(true, true), (false, false)] {
-        let lock = account(&locks, TTL).fenced(is_fenced);
-        let lock = lock.remember(HOUR).transaction(&db);
+    for is_fresh in [true, false] {
+        let lock = account(&locks, TTL).remember(HOUR).transaction(&db);
         let paid = lock.run(|tx, _| Box::pin(book(tx, "account", ""))).await;
         assert_eq!(paid.unwrap().unwrap().is_fresh, is_fresh);
     }

@@ -307,7 +307,8 @@ async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
         let running = Running::start(|work| unused(bank.clone(), 1, work)).await;
         let queued = bank.queue(2);
         running.finish().await.unwrap();
-        bank.locks.shutdown(DEADLINE).await;
+        let _keeps_draining = bank.locks.lock("other").ttl(TTL).acquire().await.unwrap();
+        assert_eq!(bank.locks.shutdown(HOUR).now_or_never(), None);
 
         let error = lock_error(queued.await);
         assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
