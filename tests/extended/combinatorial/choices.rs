@@ -1,7 +1,7 @@
 //! What a case is made of, and how cases are generated.
 
 use lock_tests::conflicts::{SETTINGS, allows};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::LazyLock;
 
@@ -68,6 +68,19 @@ static CHOICES: LazyLock<Vec<(Choice, Vec<String>)>> = LazyLock::new(|| {
 
 const COUNT: usize = Choice::Later as usize + 1;
 
+/// For each choice and word, the indexes of the values that have the word. Planning the cases makes millions of these lookups.
+static WORDS: LazyLock<[BTreeMap<&str, Vec<usize>>; COUNT]> = LazyLock::new(|| {
+    std::array::from_fn(|choice| {
+        let mut words = BTreeMap::<_, Vec<_>>::new();
+        for (index, value) in CHOICES[choice].1.iter().enumerate() {
+            for word in value.split(" + ") {
+                words.entry(word).or_default().push(index);
+            }
+        }
+        words
+    })
+});
+
 /// The combinations of kind, store and setting that `lock-runtime/src/attribute.md` accepts.
 static ACCEPTED: LazyLock<HashSet<[usize; 3]>> = LazyLock::new(|| {
     let all = |choice: Choice| 0..CHOICES[choice as usize].1.len();
@@ -96,13 +109,10 @@ impl Case {
 
     /// Whether its value is this word, or has it between plus signs.
     pub(super) fn has(&self, choice: Choice, word: &str) -> bool {
-        let has = |value: &str| value.split(" + ").any(|part| part == word);
-        let values = &CHOICES[choice as usize].1;
-        assert!(
-            values.iter().any(|it| has(it)),
-            "{choice:?} is never {word}"
-        );
-        has(self.get(choice))
+        let Some(values) = WORDS[choice as usize].get(word) else {
+            panic!("{choice:?} is never {word}");
+        };
+        values.contains(&self.0[choice as usize])
     }
 
     pub(super) fn is_simplest(&self, choice: Choice) -> bool {
@@ -160,6 +170,9 @@ impl Case {
     /// Whether it can be built, and each of its values has an effect.
     fn is_possible(&self) -> bool {
         use Choice::*;
+        if !ACCEPTED.contains(&self.0[..3]) {
+            return false;
+        }
         let has_transaction = is_transaction(self.get(Store));
         let has_connection = has_transaction || !self.is_simplest(Inside);
         let needs = [
@@ -198,7 +211,7 @@ impl Case {
                 !self.is_simplest(Around) && !self.has(Around, "repeat"),
             ),
         ];
-        ACCEPTED.contains(&self.0[..3]) && needs.iter().all(|(has, needed)| !has || *needed)
+        needs.iter().all(|(has, needed)| !has || *needed)
     }
 
     /// The cases that differ in one choice, and have its simplest value.
