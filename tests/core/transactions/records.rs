@@ -4,6 +4,7 @@ use super::*;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use lock_runtime::{Lease, LockRequest, Remembered, distributed_lock};
+use lock_tests::{DEADLINE, eventually_async};
 use sqlx::{AnyConnection, AnyPool};
 use std::sync::Arc;
 
@@ -34,11 +35,14 @@ enum Writer {
     Point,
     Withdrawal,
     Sweep,
+    /// This one and the next are an operator's commands.
+    ClearResult,
+    ClearRun,
 }
 
 /// The outcome of each writer that finds a record on its own key before its body. `*` means that it replaces the record.
 #[rustfmt::skip]
-const BEFORE: [(Writer, [&str; 6]); 12] = [
+const BEFORE: [(Writer, [&str; 6]); 14] = [
     (Writer::Plain,           ["ran",        "ran",        "ran",        "ran",        "ran",        "ran"]),
     (Writer::Payment,         ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::PaymentWithKeys, ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
@@ -51,9 +55,12 @@ const BEFORE: [(Writer, [&str; 6]); 12] = [
     (Writer::Point,           ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::Withdrawal,      ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::Sweep,           ["ran",        "ran",        "ran",        "ran",        "ran",        "ran"]),
+    (Writer::ClearResult,     ["ran*",       "ran*",       "ran*",       "ran*",       "invalid",    "ran*"]),
+    (Writer::ClearRun,        ["invalid",    "invalid",    "invalid",    "invalid",    "ran*",       "ran*"]),
 ];
 
-/// The same for a record that a rival stores while the body runs. A job's run also takes the row's claim.
+/// The same for a record that a rival stores while the body runs. A job's run also takes the row's claim. `Optional` is
+/// missing because its row stays locked, and `cards::late` covers a result that is stored after its call.
 #[rustfmt::skip]
 const DURING: [(Writer, [&str; 6]); 10] = [
     (Writer::Plain,           ["ran",      "ran",  "ran",      "ran",      "lost",       "ran"]),
@@ -80,7 +87,12 @@ impl Writer {
     fn has_transaction(self) -> bool {
         !matches!(
             self,
-            Self::Result | Self::Point | Self::Withdrawal | Self::Sweep
+            Self::Result
+                | Self::Point
+                | Self::Withdrawal
+                | Self::Sweep
+                | Self::ClearResult
+                | Self::ClearRun
         )
     }
 
@@ -92,8 +104,9 @@ impl Writer {
             return pay(locks.lock_all([own, second]), db, step, None).await;
         }
 
-        let lock = locks.lock(own).ttl(TTL);
-        let call = async {
+        let lock = locks.lock(&own).ttl(TTL);
+        let operator = locks.with_database(db);
+        let call = Box::pin(async {
             match self {
                 Self::Plain => {
                     let call = lock.transaction(db).run(|tx, _| book_after(step, tx, None));
@@ -109,9 +122,11 @@ impl Writer {
                     self.without_transaction(lock, db, step).await
                 }
                 Self::Sweep => sweep(db.clone()).await,
+                Self::ClearResult => operator.clear_result(&own).await.map(|_| true),
+                Self::ClearRun => operator.clear_last_run(&own).await.map(|_| true),
             }
-        };
-        let enclosed = locks.lock(second).ttl(TTL).run(|_| Box::pin(call));
+        });
+        let enclosed = locks.lock(second).ttl(TTL).run(|_| call);
         locks.scope(enclosed).await?
     }
 
@@ -145,16 +160,21 @@ fn is_fresh(result: &Remembered<Value>) -> bool {
     result.is_fresh
 }
 
-/// Runs `statement`, or else adds a row to the ledger.
+/// Runs `statement` before the step, or else adds a row to the ledger after it.
 fn book_after<'a>(
     step: Step,
     tx: &'a mut AnyConnection,
     statement: Option<&'static str>,
 ) -> BoxFuture<'a, Result<Value, sqlx::Error>> {
     Box::pin(async move {
-        step.await;
-        let statement = statement.unwrap_or("INSERT INTO ledger DEFAULT VALUES");
-        sqlx::query(statement).execute(tx).await?;
+        if let Some(statement) = statement {
+            sqlx::query(statement).execute(tx).await?;
+            step.await;
+        } else {
+            step.await;
+            let book = sqlx::query("INSERT INTO ledger DEFAULT VALUES");
+            book.execute(tx).await?;
+        }
         Ok(Ok(1))
     })
 }
@@ -177,11 +197,21 @@ async fn decline(db: &AnyPool, id: u32, step: Step) -> Result<Result<u8, ()>, Lo
     Ok(Err(()))
 }
 
-/// A call with 64 keys always sweeps.
+/// A call with 64 keys always sweeps, which a row that has expired proves.
 async fn sweep(db: AnyPool) -> Outcome {
-    let lock = alone().lock_all(0..64).transaction(db);
+    plant_expired(&db, "control").await;
+    let lock = alone().lock_all(0..64).transaction(db.clone());
     let swept = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await?;
+
+    let control = sqlx::query("SELECT 1 FROM lock_claims_v1 WHERE key = $1").bind(&b"control"[..]);
+    assert!(control.fetch_optional(&db).await.unwrap().is_none());
     Ok(swept.is_ok())
+}
+
+async fn plant_expired(db: &AnyPool, key: &str) {
+    let insert = "INSERT INTO lock_claims_v1 (key, owner, expires_ms) VALUES ($1, $1, 1)";
+    let insert = sqlx::query(insert).bind(key.as_bytes());
+    insert.execute(db).await.unwrap();
 }
 
 fn name_of(outcome: Outcome) -> &'static str {
@@ -192,6 +222,7 @@ fn name_of(outcome: Outcome) -> &'static str {
         Err(LockError::Busy { .. }) => "busy",
         Err(LockError::Conflict { .. }) => "conflict",
         Err(LockError::InDoubt { .. }) => "in doubt",
+        Err(LockError::InvalidCall { .. }) => "invalid",
         Err(LockError::Lost { .. }) => "lost",
         Err(LockError::Unreadable { .. }) => "unreadable",
         Err(error) => panic!("{error}"),
@@ -291,29 +322,35 @@ async fn check_tables(db: &AnyPool, is_postgres: bool) {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
+/// SQLite admits a rival once the body has sent `COMMIT`.
+async fn check_early_end_in_sqlite(db: &AnyPool) {
+    let is_no_marker = |record: &&str| !record.starts_with("1 mark");
+    for record in RECORDS.into_iter().filter(is_no_marker) {
+        let found = play(db, Writer::EarlyEnd, "own", record, true).await;
+        assert_eq!(found, "lost", "{record}");
+    }
+}
+
 /// The sweep starts while a payment is reusing an expired row.
-async fn check_sweep_during_reuse(db: &AnyPool, is_postgres: bool) {
-    let expired =
-        sqlx::query("INSERT INTO lock_claims_v1 (key, owner, expires_ms) VALUES ($1, $1, 1)");
+async fn check_sweep_during_reuse(db: &AnyPool, is_postgres: bool, key: &str) {
     let (started, sweeping) = tokio::sync::oneshot::channel();
     let other = db.clone();
     let start_sweep = async move {
         let sweep = tokio::spawn(sweep(other.clone()));
-        while is_postgres && !sweep.is_finished() {
-            let waiting = sqlx::query_scalar::<_, i64>(WAITING).fetch_one(&other);
-            if waiting.await.unwrap() > 0 {
-                break;
-            }
+        if is_postgres {
+            let waiting = || sqlx::query_scalar::<_, i64>(WAITING).fetch_one(&other);
+            let has_met_row = async || sweep.is_finished() || waiting().await.unwrap() > 0;
+            eventually_async(DEADLINE, "the sweep ends or waits", has_met_row).await;
         }
         started.send(sweep).unwrap();
     };
-    let pay = |step| pay(alone().lock("reused").redis_is_optional(), db, step, None);
+    let pay = |step| pay(alone().lock(key).redis_is_optional(), db, step, None);
 
-    expired.bind(&b"reused"[..]).execute(db).await.unwrap();
+    plant_expired(db, key).await;
     assert!(pay(start_sweep.boxed()).await.unwrap());
     sweeping.await.unwrap().await.unwrap().unwrap();
 
-    let retry = alone().lock("reused").remember(HOUR).transaction(db);
+    let retry = alone().lock(key).remember(HOUR).transaction(db);
     let retry = retry.run(|tx, _| book_after(async {}.boxed(), tx, None));
     assert!(!retry.await.unwrap().unwrap().is_fresh);
 }
@@ -326,7 +363,13 @@ async fn check(url: &str, is_postgres: bool) {
     ledger.execute(&db).await.unwrap();
 
     check_tables(&db, is_postgres).await;
-    check_sweep_during_reuse(&db, is_postgres).await;
+    if !is_postgres {
+        check_early_end_in_sqlite(&db).await;
+    }
+    // In one of 64 attempts, the payment's own sweep deletes the row first.
+    for key in ["reused:1", "reused:2", "reused:3"] {
+        check_sweep_during_reuse(&db, is_postgres, key).await;
+    }
 }
 
 #[tokio::test]

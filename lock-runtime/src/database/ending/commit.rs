@@ -187,4 +187,4 @@ fn claim_error(lease: &LeaseInner, cause: ClaimError) -> LockError {
 
 const ENDED_EARLY_REASON: &str = "its transaction has ended early, or its settings were reset, so a part of its work may be committed. \
     Return each error of the database, and send no `COMMIT`, `ROLLBACK` or `RESET ALL`";
-const CLAIM_LOST_REASON: &str = "a later call has claimed it in the database or has stored its result, or its row was deleted, so it was rolled back";
+const CLAIM_LOST_REASON: &str = "a later call has claimed it in the database or has stored a record, or its row was deleted, so it was rolled back";

@@ -29,7 +29,7 @@ WITH ended AS (
         AND current_setting('lock_runtime.transaction', true) = 'open'
         -- Never replace a result, or a later version's record, that a function without `transaction` has stored since
         -- the claim. An in-doubt marker is replaced, because this transaction may be recording the side effect that is
-        -- in doubt. So is a job's run, which the claim has found to be an earlier one.
+        -- in doubt. A job's run is replaced too, because the claim has checked that it is older.
         AND (
             claim.key = $2
             AND length($3) > 0

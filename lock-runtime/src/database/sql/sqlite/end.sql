@@ -18,5 +18,13 @@ UPDATE lock_claims_v1 SET
         ELSE expires_ms
     END
 WHERE key = $1 AND owner = $5
+    -- After an early COMMIT, a function without `transaction` may have stored a record. As in PostgreSQL, only an
+    -- in-doubt marker or a job's run is replaced.
+    AND (
+        $1 = $2
+        AND length($3) > 0
+        AND CAST(substr(receipt, 1, 6) AS TEXT) NOT IN ('1 mark', '1 run ')
+        AND receipt_ends_ms > {now_ms}
+    ) IS NOT TRUE
 -- As in PostgreSQL: one row had this owner, the table is `main`, and the transaction is open.
 RETURNING CAST('1 main open' AS BLOB)
