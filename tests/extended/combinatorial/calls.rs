@@ -181,6 +181,11 @@ impl Caller {
         if is_short { SHORT_TTL } else { TTL }
     }
 
+    /// A lease ends a little before its `ttl`, to allow for clock drift.
+    fn is_ttl_over(&self) -> bool {
+        self.called.elapsed() >= self.ttl().mul_f32(0.9)
+    }
+
     /// `hold_at_least` may keep a lock on nodes in memory, where the end of a round cannot see it.
     fn wait(&self) -> Duration {
         Duration::from_secs(u64::from(self.world.round.load(SeqCst) == 2))
@@ -251,6 +256,7 @@ impl Caller {
             let history = &self.world.history;
             history.note(number, |call| {
                 (call.answer, call.span.until) = (Some(answer.clone()), Some(history.now()));
+                call.is_answered_late = self.is_ttl_over();
             });
         }
         answer
@@ -421,8 +427,7 @@ impl Drop for InBody {
     fn drop(&mut self) {
         let (caller, history) = (&self.0, &self.0.world.history);
         history.note(self.1, |call| {
-            // A lease ends a little before its `ttl`, to allow for clock drift.
-            call.has_outlived_ttl = caller.called.elapsed() >= caller.ttl().mul_f32(0.9);
+            call.has_outlived_ttl = caller.is_ttl_over();
             if let Some(body) = &mut call.body {
                 body.until.get_or_insert_with(|| history.now());
             }

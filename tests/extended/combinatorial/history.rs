@@ -80,6 +80,8 @@ pub(super) struct Call {
     pub(super) body: Option<Span>,
     /// Its body has ended when the `ttl` of the call was over.
     pub(super) has_outlived_ttl: bool,
+    /// Its answer has come when that `ttl` was over.
+    pub(super) is_answered_late: bool,
     pub(super) has_cancelled_begin: bool,
     /// What the point of no return has answered.
     pub(super) point: Option<Result<(), LockError>>,
@@ -190,6 +192,7 @@ impl fmt::Display for Call {
             (self.has_other_key, "other key"),
             (self.is_enclosing, "the job around it"),
             (self.has_outlived_ttl, "outlived its ttl"),
+            (self.is_answered_late, "answered late"),
             (self.has_cancelled_begin, "cancelled begin"),
             (self.is_early, "too early"),
             (self.has_taken_back, "took back"),

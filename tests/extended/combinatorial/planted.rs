@@ -187,7 +187,7 @@ fn an_error_that_is_not_true() {
     let doubt = error_of("Kind: remember; Body: point + err", |it| {
         matches!(it, LockError::InDoubt { .. })
     });
-    let lost = "Kind: plain; Around: lock; Event: the enclosing lock is lost; Moment: middle";
+    let lost = "Kind: remember; Store: transaction; Body: cancel";
     let lost = error_of(lost, |it| matches!(it, LockError::Lost { .. }));
     for answer in [invalid, doubt, lost] {
         assert_caught(PAYMENT, ErrorWithoutCause, |it| {

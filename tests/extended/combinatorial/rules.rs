@@ -245,14 +245,19 @@ fn mutual_exclusion(
     ])
 }
 
-/// `Lost` needs a fault, a limit or an early end. Replicas that share no Redis also take each other's claims.
+/// `Lost` needs a fault in the call's own round, a limit or an early end. Replicas that share no Redis also take each
+/// other's claims.
 fn may_be_lost(story: &Story, call: &Call, of_key: &[&Call]) -> bool {
-    let mut events = story.events.iter();
-    let follows_fault = events
-        .any(|(name, span)| ![MOMENT, SECOND_JOB].contains(name) && span.from < call.span.end());
+    const HARMLESS: [&str; 3] = [MOMENT, SECOND_JOB, "an operator asks"];
+    let earlier_calls = story.calls.iter().filter(|it| it.round < call.round);
+    let round_began = earlier_calls.map(|it| it.span.end()).max().unwrap_or(0);
+    let follows_fault = story.events.iter().any(|(name, span)| {
+        !HARMLESS.contains(name) && (round_began..call.span.end()).contains(&span.from)
+    });
+    let has_met_limit = call.has_outlived_ttl || call.is_answered_late;
     let is_rival = |it: &&Call| it.replica != call.replica && it.span.overlaps(call.span);
     let has_rival = story.case.has(Choice::Nodes, "separate") && of_key.iter().any(is_rival);
-    follows_fault || call.has_outlived_ttl || call.has_cancelled_begin || has_rival
+    follows_fault || has_met_limit || call.has_cancelled_begin || has_rival
 }
 
 fn errors_are_true(
