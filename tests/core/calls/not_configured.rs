@@ -23,13 +23,14 @@ async fn without_an_installed_manager_calls_return_an_error() {
 /// It starts itself again, with an invalid variable.
 #[test]
 fn an_invalid_environment_is_named() {
-    if std::env::var_os("LOCK_NODES").is_some() {
+    const INVALID: &str = "ftp://nowhere";
+    if std::env::var("LOCK_NODES").as_deref() == Ok(INVALID) {
         return println!("{}", installed().unwrap_err());
     }
 
     let mut again = std::process::Command::new(std::env::current_exe().unwrap());
     again.args(["--nocapture", "an_invalid_environment_is_named"]);
-    let output = again.env("LOCK_NODES", "ftp://nowhere").output().unwrap();
+    let output = again.env("LOCK_NODES", INVALID).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("variables are invalid"), "{output:?}");
 }

@@ -190,15 +190,21 @@ async fn a_clock_outside_of_the_calendar_is_an_error() {
 #[tokio::test]
 async fn a_call_that_waits_through_an_outage_continues_in_the_next_window() {
     let fleet = lock_tests::Fleet::start(1).behind_proxies();
-    let locks = fleet.patient_manager().await;
+    // The clock stands still, a tenth of a second before the window closes.
+    let (clock, now) = tokio::sync::watch::channel(time("01 00:00") + SECOND * 9 / 10);
+    let builder = lock_tests::patient_builder().node(&*fleet.urls()[0]);
+    let locks = builder.wall_clock(move || *now.borrow()).build().unwrap();
+    lock_tests::ready(&locks).await;
     fleet.proxies()[0].set(lock_tests::Mode::Refuse);
 
     let job = locks.lock("job").ttl(TTL).wait(HOUR).cron("* * * * * *");
-    let job = tokio::spawn(job.run(|_| async {}));
-    lock_tests::stays(SECOND * 3 / 2, "it waits", || !job.is_finished()).await;
+    let job = tokio::spawn(job.run(async |lease| lease.due()));
+    lock_tests::stays(SECOND / 2, "it waits", || !job.is_finished()).await;
 
+    clock.send_modify(|now| *now += SECOND);
     fleet.proxies()[0].set(lock_tests::Mode::Pass);
-    job.await.unwrap().unwrap();
+    let due = job.await.unwrap().unwrap();
+    assert_eq!(due, Some(time("01 00:00") + SECOND));
 }
 
 #[tokio::test(start_paused = true)]

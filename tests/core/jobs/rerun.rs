@@ -248,8 +248,10 @@ async fn a_request_waits_for_that_of_another_operator() {
     const LOCK: &str = "lock-runtime:reruns-lock";
     let fleet = lock_tests::Fleet::start(1);
     let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+    let began = std::time::Instant::now();
     server.command::<()>(&["SET", LOCK, "another operator", "PX", "300"]);
 
     locks.request_run("job").await.unwrap();
+    assert!(began.elapsed().as_millis() >= 290);
     assert_ne!(server.get(LOCK).as_deref(), Some("another operator"));
 }

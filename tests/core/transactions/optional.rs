@@ -108,7 +108,8 @@ async fn the_body_continues_if_a_rival_takes_its_lock_on_a_majority() {
             for server in &fleet.servers()[1..] {
                 server.command::<()>(&["SET", "account", "a rival"]);
             }
-            drop(lease.extend().await);
+            let renewed = lease.extend().await;
+            assert!(!matches!(renewed, Err(LockError::Lost { .. })));
             book(tx, "account", "").await
         })
     });

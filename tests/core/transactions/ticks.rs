@@ -236,13 +236,21 @@ async fn redis_learns_of_the_latest_run_after_each_outage() {
         for tick in ticks {
             run(locks.lock("job").tick(tick), &db).await.unwrap();
         }
-        tokio::time::sleep(AFTER_NEXT_DELIVERY).await;
+        server.command::<()>(&["ACL", "LOG", "RESET"]);
+        let is_refused = || {
+            !server
+                .command::<Vec<redis::Value>>(&["ACL", "LOG"])
+                .is_empty()
+        };
+        lock_tests::eventually(DEADLINE, "a delivery is refused", is_refused).await;
 
         allow("allkeys");
         let is_known = async || last_tick().await == Some(ticks[1]);
         eventually_async(DEADLINE, "Redis has the run", is_known).await;
 
         // The delivery task ends when it finds no record, so the next outage has to start another.
-        tokio::time::sleep(AFTER_NEXT_DELIVERY).await;
+        if ticks[0] == 1 {
+            tokio::time::sleep(AFTER_NEXT_DELIVERY).await;
+        }
     }
 }

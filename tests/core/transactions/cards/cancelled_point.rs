@@ -27,7 +27,7 @@ async fn either_the_call_or_its_retry_charges() {
 }
 
 #[tokio::test]
-async fn the_same_holds_for_a_marker_in_redis() {
+async fn either_the_call_or_its_retry_charges_with_a_marker_in_redis() {
     let fleet = Fleet::start(1).behind_proxies();
     let locks = fleet.patient_manager().await;
     // The response cannot arrive before the point is cancelled.

@@ -183,7 +183,7 @@ async fn a_released_permit_is_left_to_an_older_waiter_first() {
 }
 
 #[tokio::test]
-async fn an_outage_fails_a_call_for_one_of_many_free_permits_at_once() {
+async fn an_outage_fails_a_call_for_one_of_many_free_permits() {
     let fleet = Fleet::start(1);
     let (other, locks) = (fleet.patient_manager().await, fleet.patient_manager().await);
     let acquire = |locks: &LockManager| locks.lock("k").ttl(TTL).permits(100).acquire();

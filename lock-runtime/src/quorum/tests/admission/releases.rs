@@ -241,16 +241,20 @@ async fn the_release_of_an_expired_lock_is_not_sent() {
     assert_eq!(world.locks.inner.quorum.unreleased(), 0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_releases_that_are_held_back_have_a_bound() {
-    const BOUND: usize = 1 << 14;
-    let world = World::new().await;
-    let leases = world.hold(BOUND + 20, TTL).await;
-    world.end_surge().await;
-    world.time_out(millis(2000)).await;
+mod stress {
+    use super::*;
 
-    drop(leases);
-    sleep(millis(20)).await;
-    let sent = world.releases_of("held");
-    assert!((20..=21).contains(&sent), "{sent}");
+    #[tokio::test(start_paused = true)]
+    async fn the_releases_that_are_held_back_have_a_bound() {
+        const BOUND: usize = 1 << 14;
+        let world = World::new().await;
+        let leases = world.hold(BOUND + 20, TTL).await;
+        world.end_surge().await;
+        world.time_out(millis(2000)).await;
+
+        drop(leases);
+        sleep(millis(20)).await;
+        let sent = world.releases_of("held");
+        assert!((20..=21).contains(&sent), "{sent}");
+    }
 }
