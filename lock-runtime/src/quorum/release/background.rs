@@ -31,15 +31,12 @@ pub(crate) struct Background(OnceLock<Box<[ReleaseBucket]>>);
 impl Background {
     /// Moves an unfinished release to the background if its key's bucket is free.
     pub(in crate::quorum) fn add(&self, release: &Release) {
-        self.0.get_or_init(|| {
+        let buckets = self.0.get_or_init(|| {
             (0..MAX_RELEASES)
                 .map(|_| ReleaseBucket::default())
                 .collect()
         });
-        let Some(bucket) = self.bucket(release.key()) else {
-            return;
-        };
-        let mut bucket = bucket.locked();
+        let mut bucket = bucket(buckets, release.key()).locked();
         // A release that has already failed stays in the foreground, so that its call reports the failure.
         if !release.0.is_decided() && bucket.upgrade().is_none_or(|earlier| has_ended(&earlier)) {
             release
@@ -53,15 +50,15 @@ impl Background {
 
     /// Returns this key's background release, if it is still unconfirmed.
     pub(crate) fn pending(&self, key: &LockKey) -> Option<PendingRelease> {
-        let inbox = self.bucket(key)?.locked().upgrade()?;
+        let inbox = bucket(self.0.get()?, key).locked().upgrade()?;
         (inbox.collector.releasing.key == *key && !has_ended(&inbox))
             .then_some(PendingRelease(inbox))
     }
+}
 
-    fn bucket(&self, key: &LockKey) -> Option<&ReleaseBucket> {
-        let buckets = self.0.get()?;
-        buckets.get(usize::try_from(key.digest() % u64::from(MAX_RELEASES)).ok()?)
-    }
+fn bucket<'a>(buckets: &'a [ReleaseBucket], key: &LockKey) -> &'a ReleaseBucket {
+    let index = key.digest() % u64::from(MAX_RELEASES);
+    &buckets[usize::try_from(index).unwrap_or_default()]
 }
 
 fn has_ended(inbox: &Inbox<ReleaseCollector>) -> bool {
