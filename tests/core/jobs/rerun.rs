@@ -183,7 +183,7 @@ async fn requests_are_bounded_and_only_for_cron() {
     );
 }
 
-mod heavy {
+mod slow {
     use super::*;
     use lock_tests::{DEADLINE, Fleet, eventually, logs};
 
@@ -254,4 +254,19 @@ async fn a_request_waits_for_that_of_another_operator() {
     locks.request_run("job").await.unwrap();
     assert!(began.elapsed().as_millis() >= 290);
     assert_ne!(server.get(LOCK).as_deref(), Some("another operator"));
+}
+
+#[tokio::test]
+async fn the_newest_request_counts_if_the_nodes_differ() {
+    let fleet = lock_tests::Fleet::start(2);
+    let locks = fleet.patient_manager().await;
+    // Each is an ID, an age in milliseconds, and the key `job`.
+    let (old, new) = ("1 1800000 6a6f62", "2 0 6a6f62");
+    for requests in [[old, new], [new, old]] {
+        for (server, request) in fleet.servers().iter().zip(requests) {
+            server.command::<()>(&["SET", "lock-runtime:reruns-v1", request, "EX", "3600"]);
+        }
+        let age = locks.inspect("job").await.unwrap().run_requested.unwrap();
+        assert!(age < 10 * MINUTE, "{age:?}");
+    }
 }
