@@ -3,7 +3,7 @@
 use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager};
-use lock_tests::{DEADLINE, Fleet, RedisServer, eventually, stays};
+use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, stays};
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -31,6 +31,29 @@ async fn a_standby_takes_over_from_a_foreign_key_and_without_notifications() {
         let led = timeout(DEADLINE, leader).await.expect("it takes over");
         led.unwrap().unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_standby_takes_over_after_an_outage() {
+    let fleet = Fleet::start(1).behind_proxies();
+    let (server, proxy) = (&fleet.servers()[0], &fleet.proxies()[0]);
+    server.command::<()>(&["SET", "indexer", "rival", "PX", "50000"]);
+    let locks = fleet.patient_manager().await;
+    let leader = tokio::spawn(locks.lead("indexer").ttl(4 * SECOND).run(|_| async {}));
+    let polls = || server.command_stats().get("pttl").copied().unwrap_or(0);
+    eventually(DEADLINE, "it stands by", || polls() >= 2).await;
+
+    proxy.set(Mode::Refuse);
+    eventually(DEADLINE, "it reports the outage", || {
+        locks.stats().no_quorum > 0
+    })
+    .await;
+    assert!(!leader.is_finished());
+
+    server.command::<()>(&["DEL", "indexer"]);
+    proxy.set(Mode::Pass);
+    let led = timeout(DEADLINE, leader).await.expect("it takes over");
+    led.unwrap().unwrap();
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod client_key;
 mod durability;
 mod early_end;
 mod failed_commit;
+mod faulty;
 mod idempotency_key;
 mod once_per;
 mod optional;

@@ -363,6 +363,8 @@ async fn check(url: &str, is_postgres: bool) {
     ledger.execute(&db).await.unwrap();
 
     check_tables(&db, is_postgres).await;
+    let unknown_kind = play(&db, Writer::Payment, "own", "1 refund - 7", false).await;
+    assert_eq!(unknown_kind, "unreadable");
     if !is_postgres {
         check_early_end_in_sqlite(&db).await;
     }

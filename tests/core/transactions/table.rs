@@ -2,7 +2,7 @@
 
 use super::support::*;
 use futures_util::future::try_join_all;
-use lock_tests::logs;
+use lock_tests::{DEADLINE, eventually, logs};
 
 #[tokio::test]
 async fn only_the_call_that_creates_the_table_logs_it() {
@@ -16,8 +16,16 @@ async fn only_the_call_that_creates_the_table_logs_it() {
     assert_eq!(lines(), 1);
 
     postgres.query("DROP TABLE lock_claims_v1");
+    let mut creator = db.begin().await.unwrap();
+    let lock = sqlx::query("SELECT pg_advisory_xact_lock(7815265382174950001)");
+    lock.execute(&mut *creator).await.unwrap();
     let replicas = try_join_all((0..8).map(|_| create_table(&db)));
-    replicas.await.unwrap();
+    let (created, ()) = tokio::join!(replicas, async {
+        let have_met = || postgres.query(WAITING).parse::<u8>().unwrap() > 1;
+        eventually(DEADLINE, "several have found no table", have_met).await;
+        creator.rollback().await.unwrap();
+    });
+    created.unwrap();
     assert_eq!(lines(), 2);
 
     create_table(&sqlite().await).await.unwrap();

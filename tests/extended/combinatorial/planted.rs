@@ -8,7 +8,7 @@ use super::rules::broken;
 use super::site::Site;
 use super::world::World;
 use super::{bench, play};
-use lock_runtime::LockError;
+use lock_runtime::{LockError, LockManager};
 use std::sync::Arc;
 
 #[track_caller]
@@ -29,6 +29,13 @@ fn error_of(case: &str, is_wanted: fn(&LockError) -> bool) -> Answer {
             _ => None,
         });
     Answer::Error(errors.find(is_wanted).unwrap())
+}
+
+async fn lost() -> Answer {
+    let locks = LockManager::in_memory();
+    let lease = locks.lock("key").acquire().await.unwrap();
+    assert!(locks.force_release("key").await.unwrap().is_complete());
+    Answer::Error(lease.extend().await.unwrap_err())
 }
 
 fn begin_body(call: &mut Call) {
@@ -187,8 +194,7 @@ fn an_error_that_is_not_true() {
     let doubt = error_of("Kind: remember; Body: point + err", |it| {
         matches!(it, LockError::InDoubt { .. })
     });
-    let lost = "Kind: remember; Store: transaction; Body: cancel";
-    let lost = error_of(lost, |it| matches!(it, LockError::Lost { .. }));
+    let lost = futures_executor::block_on(lost());
     for answer in [invalid, doubt, lost] {
         assert_caught(PAYMENT, ErrorWithoutCause, |it| {
             it.calls[1].answer = Some(answer);

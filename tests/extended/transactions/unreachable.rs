@@ -124,10 +124,10 @@ async fn queued_calls_outlast_a_short_outage() {
     assert_eq!(results.iter().flatten().count(), 9);
 }
 
-/// A database that is unreachable until the given time, and then responds to every statement without a row. It does no
-/// I/O, so a test can pause the clock.
+/// A database that is unreachable until the given time, and then responds to every query without a row, or with the
+/// given error code. It does no I/O, so a test can pause the clock.
 #[derive(Clone, Copy)]
-struct BackAt(Instant);
+struct BackAt(Instant, Option<&'static str>);
 
 impl Database for BackAt {
     type Session = Self;
@@ -157,7 +157,10 @@ impl Session for BackAt {
         _: &'static str,
         _: &[&[u8]],
     ) -> Result<Option<Vec<u8>>, DatabaseError> {
-        Ok(None)
+        let error = self
+            .1
+            .map(|code| DatabaseError::new(Some(code), "as planned"));
+        error.map_or(Ok(None), Err)
     }
 
     async fn begin(&mut self, _: &'static str) -> Result<(), DatabaseError> {
@@ -176,7 +179,7 @@ impl Session for BackAt {
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_the_database_counts_towards_the_wait_for_the_lock() {
     let (locks, began) = (alone(), Instant::now());
-    let db = BackAt(began + 30 * SECOND);
+    let db = BackAt(began + 30 * SECOND, None);
     assert_down(call(account(&locks), db).await);
 
     let (waited, _other) = tokio::join!(call(account(&locks).wait(60 * SECOND), db), async {
@@ -282,7 +285,10 @@ async fn stored_results_errors_and_shutdown_work_during_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn a_result_that_is_stored_during_the_wait_for_the_database_is_replayed() {
-    let (locks, db) = (alone(), Arc::new(BackAt(Instant::now() + 10 * SECOND)));
+    let (locks, db) = (
+        alone(),
+        Arc::new(BackAt(Instant::now() + 10 * SECOND, None)),
+    );
     assert_down(call(account(&locks), &db).await);
 
     let pay = || locks.lock("pay").ttl(TTL).wait(HOUR).remember(HOUR);
@@ -293,4 +299,15 @@ async fn a_result_that_is_stored_during_the_wait_for_the_database_is_replayed() 
     });
     assert!(other.unwrap().unwrap().is_fresh);
     assert_eq!(waited.unwrap().unwrap().value, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ping_that_the_server_cancels_is_an_outage_and_no_locked_row() {
+    let (locks, began) = (alone(), Instant::now());
+    let db = BackAt(began + SECOND, Some("57014"));
+    assert_down(call(account(&locks), db).await);
+
+    let error = call(account(&locks), db).await.unwrap_err();
+    assert!(matches!(error, LockError::DatabaseDown { .. }), "{error}");
+    assert_eq!(began.elapsed().as_secs(), 1);
 }

@@ -401,3 +401,17 @@ async fn a_cancelled_shutdown_stops_no_function_and_can_be_repeated() {
     returned.expect_err("the function returned");
     assert_eq!(fleet.nodes_with("k"), 0);
 }
+
+#[tokio::test]
+async fn a_call_that_is_queued_before_the_first_connection_is_rejected() {
+    let fleet = Fleet::start(1).behind_proxies();
+    fleet.proxies()[0].set(Mode::Blackhole);
+    let locks = fleet.manager();
+    let [mut first, mut queued] = [(); 2].map(|()| Box::pin(locks.lock("k").ttl(TTL).acquire()));
+    assert!(futures_util::poll!(&mut first).is_pending());
+    assert!(futures_util::poll!(&mut queued).is_pending());
+
+    let (_, _, queued) = tokio::join!(locks.shutdown(Duration::ZERO), first, queued);
+    let error = queued.unwrap_err();
+    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+}

@@ -2,12 +2,11 @@
 
 mod cancelled_point;
 mod earlier_markers;
-mod faulty;
 mod late;
 mod with_transactions;
 
+use super::faulty::Faulty;
 use super::*;
-use faulty::Faulty;
 use futures_util::future::join_all;
 use lock_runtime::transaction::{SharedDatabase, unprepared};
 use lock_runtime::{Lease, LockRequest, Remember, distributed_lock};

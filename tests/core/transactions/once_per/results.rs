@@ -1,10 +1,12 @@
 //! Which return values commit, which decline, and what a decline costs.
 
 use super::*;
+use crate::transactions::faulty::Faulty;
 use axum::Json;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 async fn ledger() -> SqlitePool {
     let db = sqlite().await;
@@ -184,5 +186,38 @@ async fn a_decline_is_stored_if_the_function_requires_redis() {
     for reason in [1, 2] {
         assert_eq!(alone().scope(pay(&db, 1, reason)).await.unwrap(), Err(1));
     }
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn a_fault_at_any_step_of_a_decline_commits_nothing_and_leaves_no_doubt() {
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    async fn pay(db: &Faulty, id: isize) -> Result<Result<(), ()>, Error> {
+        book(tx, "account", "").await?;
+        Ok(Err(()))
+    }
+
+    let (postgres, db) = start().await;
+    let mut failures = 0;
+    for moment in 0..24 {
+        let (db, moments) = (db.clone(), Arc::new(moment.into()));
+        let faulty = Faulty { db, moments };
+        let first = alone().scope(pay(&faulty, moment)).await;
+        if first.is_err() {
+            let error = lock_error(first);
+            assert!(
+                !matches!(error, LockError::Lost { .. }),
+                "at {moment}: {error}"
+            );
+            failures += 1;
+        }
+
+        faulty
+            .moments
+            .store(-1, std::sync::atomic::Ordering::SeqCst);
+        let retry = alone().scope(pay(&faulty, moment)).await;
+        assert_eq!(retry.unwrap(), Err(()), "at {moment}");
+    }
+    assert!((10..24).contains(&failures), "{failures}");
     assert_eq!(rows(&postgres), "0");
 }

@@ -303,9 +303,17 @@ async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_en
 
 #[tokio::test]
 async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
+    /// Keys are taken in sorted order, so the shared key is the last one that this call waits for.
+    #[distributed_lock(key = "wallet", once_per = "pay:{id}", ignore = [work], ttl = "30s", redis = unused,
+        manager = bank.locks, database = bank.db, transaction = _tx)]
+    async fn pay(bank: Bank, id: u8, work: Work) -> Paid {
+        work.await.map(|()| 0)
+    }
+
     on_each_database(async |bank, _| {
-        let running = Running::start(|work| unused(bank.clone(), 1, work)).await;
-        let queued = bank.queue(2);
+        let running = Running::start(|work| pay(bank.clone(), 1, work)).await;
+        let mut queued = pay(bank.clone(), 2, nothing()).boxed();
+        assert!((&mut queued).now_or_never().is_none());
         running.finish().await.unwrap();
         let _keeps_draining = bank.locks.lock("other").ttl(TTL).acquire().await.unwrap();
         assert_eq!(bank.locks.shutdown(HOUR).now_or_never(), None);
