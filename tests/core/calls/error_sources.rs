@@ -152,3 +152,27 @@ async fn a_credential_provider_is_logged_without_its_lock_key() {
     let mut lines = log.lines().filter(|line| !line.starts_with("DEBUG"));
     assert!(lines.all(|line| !line.contains("secret")), "{log}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_failure_without_a_text_is_logged_after_its_caller_was_dropped() {
+    struct Incomplete;
+
+    impl lock_runtime::fallback::JobResult for Incomplete {
+        fn is_success(&self) -> bool {
+            false
+        }
+    }
+
+    logs::capture();
+    let locks = LockManager::in_memory();
+    let call = locks.lock("k").finish_on_cancel().run(|_| async {
+        sleep(WORK).await;
+        Incomplete
+    });
+    assert!(timeout(WORK / 2, call).await.is_err());
+    sleep(WORK).await;
+
+    let log = logs::captured();
+    assert!(log.contains("failed after its caller was dropped"), "{log}");
+    assert!(log.contains(r#"error="unknown""#), "{log}");
+}

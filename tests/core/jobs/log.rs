@@ -132,25 +132,3 @@ async fn the_run_after_a_successful_retry_is_on_schedule() {
         &[&["no earlier record"], &["retry"], &["on schedule"]],
     );
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_failure_of_a_custom_result_without_a_text_is_logged_and_retried() {
-    struct Incomplete;
-
-    impl lock_runtime::fallback::JobResult for Incomplete {
-        fn is_success(&self) -> bool {
-            false
-        }
-    }
-
-    logs::capture();
-    let locks = pod();
-    let job = locks.lock("secret").every(DAY);
-    spawn(locks.repeat(move || job.clone().run(|_| async { Incomplete })));
-    until("01 23:00").await;
-    assert_logged(
-        "job failed",
-        &[&["attempt=1"], &["attempt=2"], &["given up"]],
-    );
-    assert_eq!(logged(r#"error="unknown""#).len(), 3);
-}
