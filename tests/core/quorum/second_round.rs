@@ -168,7 +168,15 @@ async fn a_process_that_is_frozen_during_its_request_tries_again() {
         // More than twice the child's `node_timeout`.
         tokio::time::sleep(Duration::from_secs(11)).await;
         child.resume();
-        child.expect("held").await;
+
+        // If the process has yet to notice the reset, its release fails too, and is retried in the background.
+        let outcome = child.line().await;
+        if is_reset && outcome == "outage" {
+            lock_tests::eventually(DEADLINE, "the lock is released", || !server.exists("key"))
+                .await;
+        } else {
+            assert_eq!(outcome, "held");
+        }
     };
     tokio::join!(frozen(true), frozen(false));
 }

@@ -55,8 +55,8 @@ async fn hold(locks: &LockManager, key: &str) {
     println!("released");
 }
 
-/// Waits for a line of input, makes one attempt to lock all `keys`, and prints `held` or `busy`. Keeps the locks until
-/// the next line.
+/// Waits for a line of input, makes one attempt to lock all `keys`, and prints `held`, `busy` or `outage`. Keeps the
+/// locks until the next line.
 async fn hold_all(locks: &LockManager, keys: &[String]) {
     assert!(locks.ready().await);
     println!("ready");
@@ -65,6 +65,7 @@ async fn hold_all(locks: &LockManager, keys: &[String]) {
     match &lease {
         Ok(_) => println!("held"),
         Err(error) if error.is_busy() => println!("busy"),
+        Err(error) if error.is_outage() => println!("outage"),
         Err(error) => panic!("{error}"),
     }
     std::io::stdin().lines().next();

@@ -24,7 +24,7 @@ fn page() -> String {
 
 - `NoQuorum` and `Busy` are returned within `wait` plus twice `node_timeout`. Some cases [take longer](../reference/timeouts.md). `NoQuorum` includes [each server's reason](../reference/errors.md#per-server-errors).
 - If a connection is reset, as an idle one often is on serverless platforms, the call reconnects, releases its owner token, and tries once more with a new token. The reconnect has to finish within `node_timeout`.
-- A call also tries once more if its process was paused during the request, for longer than `ttl` or twice `node_timeout`.
+- A call also tries once more if its process was paused during the request, for longer than `ttl` or twice `node_timeout`. If its connection was also reset during the pause, it may return `NoQuorum` instead.
 - `Unreachable` and `NotOwner` are errors of `lease.release()`. A guarded function logs them and still returns its result.
 - No call hangs, and no lock is left behind. The process recovers without a restart, as the last column shows.
 
