@@ -252,7 +252,7 @@ pub mod leases {
         #[forbid(unused_mut)]
         #[distributed_lock(key = "account:{self.number}", once_per = "debit:{self.number}:{id}", database = self.db, transaction = tx)]
         pub async fn debit(&self, id: &str) -> Result<u64, LockError> {
-            let _connection = &mut tx;
+            let _connection = std::hint::black_box(&mut tx);
             Ok(store(self.number).await)
         }
 
