@@ -1,7 +1,7 @@
 //! Payments with `once_per`, before and after the edits that a new version of a service might make.
 
 use super::{Connection, Driver};
-use crate::dropped_after;
+use crate::{DEADLINE, dropped_after, eventually};
 use lock_runtime::transaction::{Database, Dialect, Session};
 use lock_runtime::{IdempotencyKey, LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
@@ -265,5 +265,6 @@ pub async fn a_borrowing_payment_can_be_dropped_at_each_poll<D: Driver>() {
     check_drops::<D>(&db, &other).await;
 
     let open = "SELECT count(*) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'";
-    assert_eq!(postgres.query(open), "0");
+    // SeaORM ends the transaction of a dropped session in a task.
+    eventually(DEADLINE, "none is open", || postgres.query(open) == "0").await;
 }
