@@ -1,17 +1,25 @@
 //! A driver for tokio-postgres. Copy this file, and write `database = db` with a [`Db`].
 //!
-//! The driver needs the crates `deadpool-postgres` 0.14 and `tokio-postgres` 0.7. To use `database` without
-//! `transaction`, wrap the `Db` in an `Arc`.
+//! The driver needs the crates `deadpool-postgres` 0.14, `tokio-postgres` 0.7, and `tokio` with its `rt` and `time`
+//! features. To use `database` without `transaction`, wrap the `Db` in an `Arc`.
+
+use std::time::Duration;
 
 use deadpool_postgres::{Object, Pool};
 use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
+
+/// How long the rollback of a dropped session may take before its connection counts as unresponsive.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Db(pub(crate) Pool);
 
 pub(crate) struct Pooled {
     client: Option<Object>,
     is_open: bool,
+    is_discarded: bool,
 }
 
 /// Gives the guarded function only a `&Client`, so that it cannot call `transaction()`. Committing such a transaction
@@ -33,6 +41,7 @@ impl Database for Db {
         Ok(Pooled {
             client: Some(client),
             is_open: false,
+            is_discarded: false,
         })
     }
 }
@@ -75,6 +84,10 @@ impl Session for Pooled {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         self.end("ROLLBACK").await
     }
+
+    fn discard(&mut self) {
+        self.is_discarded = true;
+    }
 }
 
 impl Pooled {
@@ -85,12 +98,39 @@ impl Pooled {
     }
 }
 
-/// Closes the connection instead of returning it to the pool if a transaction may still be open.
+/// Rolls back an open transaction in a task. The connection stays checked out until then, so a statement that is still
+/// waiting on the server counts towards the pool's size.
 impl Drop for Pooled {
     fn drop(&mut self) {
-        if self.is_open {
-            drop(self.client.take().map(Object::take));
+        if !self.is_open && !self.is_discarded {
+            return;
         }
+
+        let connection = CloseOnDrop(self.client.take());
+        match Handle::try_current() {
+            Ok(runtime) if !self.is_discarded => drop(runtime.spawn(connection.roll_back())),
+            _ => drop(connection),
+        }
+    }
+}
+
+/// A connection that must not return to its pool as it is.
+struct CloseOnDrop(Option<Object>);
+
+impl CloseOnDrop {
+    /// Returns the connection to its pool if the rollback succeeds in time.
+    async fn roll_back(mut self) {
+        let Some(client) = &self.0 else { return };
+        let rollback = timeout(ROLLBACK_TIMEOUT, client.batch_execute("ROLLBACK")).await;
+        if matches!(rollback, Ok(Ok(()))) {
+            drop(self.0.take());
+        }
+    }
+}
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        drop(self.0.take().map(Object::take));
     }
 }
 

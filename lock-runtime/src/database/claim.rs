@@ -2,6 +2,7 @@
 //! already done.
 
 use super::claimed_rows::{Rows, sweep};
+use super::client_check::ClientCheck;
 use super::early_ticks::check_ticks;
 use super::ending::{decline, standby};
 use super::failure::{Step, to_lock_error};
@@ -32,8 +33,17 @@ pub(crate) async fn claim<D: Database>(
         .busy_after
         .take_if(|_| lease.exclusive_chain().nth(1).is_some());
     let key = lease.options.first_key();
-    let claim = Claim { lease, isolation };
-    let (session, (rows, done)) = open(database, limits, &key, &claim).await?;
+    let claim = Claim {
+        lease,
+        isolation,
+        client_check: ClientCheck::default(),
+    };
+    let mut opened = open(database, limits, &key, &claim).await;
+    if opened.is_err() && claim.client_check.may_be_rejected() {
+        // The limits start again, so that a rejection just before the deadline does not fail the call.
+        opened = open(database, limits, &key, &claim).await;
+    }
+    let (session, (rows, done)) = opened?;
     let Some(done) = done else {
         return Ok(Claimed::Open(session, rows));
     };
@@ -56,6 +66,7 @@ fn as_read_only(error: DatabaseError) -> DatabaseError {
 struct Claim<'a> {
     lease: &'a LeaseInner,
     isolation: Option<Isolation>,
+    client_check: ClientCheck,
 }
 
 impl FirstStatements for Claim<'_> {
@@ -77,12 +88,15 @@ impl FirstStatements for Claim<'_> {
         let keeps_rows_locked = options.redis_is_optional && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
         sweep(session, options.name, rows.count()).await?;
-        let begin = if keeps_rows_locked {
-            Dialect::begin_claim_and_body(self.isolation, row_wait)
+        let begun = if keeps_rows_locked {
+            let script = Dialect::begin_claim_and_body(self.isolation, row_wait);
+            self.client_check
+                .run(script, |sql| session.begin(sql))
+                .await
         } else {
-            dialect.begin_claim(options.ttl)
+            session.begin(dialect.begin_claim(options.ttl)).await
         };
-        session.begin(begin).await.map_err(as_read_only)?;
+        begun.map_err(as_read_only)?;
         standby::check(session).await?;
         table.check(session).await?;
         let response = rows
@@ -95,7 +109,9 @@ impl FirstStatements for Claim<'_> {
         if let (None, Some(begin), false) =
             (&done, dialect.begin_body(self.isolation), keeps_rows_locked)
         {
-            session.commit_and_begin(begin).await?;
+            self.client_check
+                .run(begin, |sql| session.commit_and_begin(sql))
+                .await?;
         }
         if done.is_none() && options.can_decline() {
             decline::prepare(session).await?;

@@ -3,6 +3,7 @@
 
 pub(crate) mod claim;
 pub(crate) mod claimed_rows;
+mod client_check;
 #[cfg(any(
     feature = "diesel-async-010",
     feature = "sea-orm-2",

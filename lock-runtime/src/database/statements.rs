@@ -6,6 +6,7 @@
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
+use super::client_check::check_client;
 use super::limits::RowWait;
 use super::sql::expand;
 use super::{Dialect, Isolation};
@@ -186,7 +187,8 @@ impl Dialect {
                 "BEGIN; COMMIT; BEGIN{level}; \
                  SELECT set_config('lock_runtime.lock_timeout', current_setting('lock_timeout'), true), \
                  set_config('lock_runtime.statement_timeout', current_setting('statement_timeout'), true); \
-                 SET LOCAL idle_in_transaction_session_timeout = '60s'; SET LOCAL lock_runtime.transaction = 'open'; {timeouts}"
+                 SET LOCAL idle_in_transaction_session_timeout = '60s'; SET LOCAL lock_runtime.transaction = 'open'; {timeouts}{}",
+                check_client!()
             )
         })
     }
@@ -218,7 +220,8 @@ impl Dialect {
                 Some(concat!(
                     "SET LOCAL synchronous_commit = off; COMMIT; BEGIN",
                     $level,
-                    "; SET LOCAL lock_runtime.transaction = 'open'"
+                    "; SET LOCAL lock_runtime.transaction = 'open'",
+                    check_client!()
                 ))
             };
         }

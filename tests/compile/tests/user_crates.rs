@@ -59,6 +59,13 @@ impl Workspace {
         self.members.push(name.to_owned());
     }
 
+    /// Adds lines to the `[dependencies]` of a member.
+    fn add_dependencies(&self, name: &str, lines: &str) {
+        let path = self.directory.join(name).join("Cargo.toml");
+        let manifest = fs::read_to_string(&path).expect("the member exists");
+        fs::write(path, manifest + lines).expect("the target directory is writable");
+    }
+
     /// Runs cargo on all members.
     fn cargo(&self, arguments: &[&str]) -> Output {
         let manifest = format!(
@@ -244,6 +251,17 @@ fn a_crate_may_shadow_every_name_that_the_attribute_uses() {
             &source("shadowed_names.rs"),
         );
     }
+    assert_clean(&workspace.cargo(&["check"]));
+}
+
+#[test]
+fn a_copy_of_the_tokio_postgres_driver_compiles_in_edition_2021() {
+    let driver = include_str!("../../../examples/drivers/tokio_postgres.rs");
+    let source = driver.replace("pub(crate)", "pub");
+    let mut workspace = Workspace::new("tokio-postgres-driver");
+    workspace.member("driver", "2021", "lock-runtime", &source);
+    let dependencies = "deadpool-postgres = \"0.14\"\ntokio-postgres = \"0.7\"\n";
+    workspace.add_dependencies("driver", dependencies);
     assert_clean(&workspace.cargo(&["check"]));
 }
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod cards;
+mod client_check;
 mod client_key;
 mod durability;
 mod early_end;

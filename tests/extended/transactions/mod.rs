@@ -1,5 +1,6 @@
 //! Transactions with each driver and pool, and combined with other features.
 
+mod abandoned;
 mod drivers;
 mod enclosing;
 mod errors;

@@ -195,6 +195,8 @@ async fn only_the_first_call_after_a_recovery_tests_its_pool() {
     let ((_postgres, pool), fleet) = (start().await, lock_tests::Fleet::start(1));
     let locks = fleet.patient_manager().await;
     let (db, healthy) = (Flaky::around(&pool), Flaky::around(&pool));
+    // Before PostgreSQL 14, the first transaction of a process takes two checkouts.
+    call(account(&locks), &pool).await.unwrap();
     assert_down(call(account(&locks), &db).await);
     for (db, checkouts) in [(&healthy, 1), (&db, 2), (&db, 1)] {
         db.is_up.store(true, SeqCst);

@@ -5,6 +5,7 @@
 //! exclusion.
 
 pub mod errors;
+pub mod locked_table;
 pub mod once_per;
 pub mod rule;
 pub mod standby;
@@ -56,6 +57,8 @@ macro_rules! driver_tests {
                 once_per::a_borrowing_payment_can_be_dropped_at_each_poll
                 standby::a_disconnect_does_not_turn_a_slow_standby_into_an_outage
                 standby::disconnects_do_not_use_up_the_connections_of_the_server
+                locked_table::the_server_keeps_about_as_many_backends_as_the_pool_allows
+                locked_table::the_first_calls_of_a_process_work_on_each_server
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
                 errors::a_transaction_that_ends_early_leaves_a_doubt
