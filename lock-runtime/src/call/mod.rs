@@ -128,7 +128,7 @@ impl Guard {
     ) -> Result<Begun<O::Open, R::Value>, LockError> {
         self.request.options.storage = O::STORAGE;
         if let Some(remember) = &mut self.request.options.remember {
-            remember.can_decline = replay.can_decline();
+            remember.decline_prefix = replay.decline_prefix();
         }
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
         let mut wait = report::Wait::default();

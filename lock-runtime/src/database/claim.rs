@@ -113,7 +113,7 @@ impl FirstStatements for Claim<'_> {
                 .run(begin, |sql| session.commit_and_begin(sql))
                 .await?;
         }
-        if done.is_none() && options.can_decline() {
+        if done.is_none() && options.decline_prefix().is_some() {
             decline::prepare(session).await?;
         }
         Ok((rows, done))

@@ -166,4 +166,36 @@ mod together {
         }
         assert_eq!(bank.fleet.nodes_with("account:8"), 1);
     }
+
+    #[tokio::test]
+    async fn both_versions_replay_each_others_decline_in_a_newtype() {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        struct Reply(Result<(), String>);
+
+        #[lock_runtime::distributed_lock(once_per = "decline:{id}", ttl = "30s", database = db, transaction = tx)]
+        async fn decline(db: &PgPool, id: &str) -> Result<Reply, Error> {
+            book(tx, "account", id).await?;
+            Ok(Reply(Err("new".to_owned())))
+        }
+
+        let (postgres, db) = start().await;
+        let new = async |id| {
+            alone()
+                .scope(decline(&db, id))
+                .await
+                .unwrap()
+                .0
+                .unwrap_err()
+        };
+        let old = async |id| {
+            let mut command = Command::new(released("examples/results"));
+            command.args(["decline", &postgres.url(), id, "old"]);
+            command.env("LOCK_NODES", "memory()");
+            Peer::start(command).line().await
+        };
+
+        assert_eq!([old("a").await, new("a").await], ["old"; 2]);
+        assert_eq!([new("b").await, old("b").await], ["new"; 2]);
+        assert_eq!(rows(&postgres), "0");
+    }
 }

@@ -1,7 +1,7 @@
 //! Stores and clears results. `scripts/released` compiles this file with the library of the last release.
 //!
-//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, `results all KEY...`, `results job DATABASE_URL KEY`, or
-//! `results debits DATABASE_URL`.
+//! Usage: `results pay KEY CENTS RECEIPT`, `results clear KEY`, `results all KEY...`, `results job DATABASE_URL KEY`,
+//! `results debits DATABASE_URL`, or `results decline DATABASE_URL ID REASON`.
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use std::time::Duration;
@@ -17,6 +17,15 @@ async fn debit(db: sqlx::PgPool, account: i64, id: i64) -> anyhow::Result<Result
     let write = sqlx::query("UPDATE accounts SET cents = $2 WHERE id = $1");
     write.bind(account).bind(balance).execute(tx).await?;
     Ok(Ok(balance))
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Reply(Result<(), String>);
+
+/// `payments.rs` has the same function.
+#[distributed_lock(once_per = "decline:{id}", ignore = [reason], ttl = "30s", database = db, transaction = _tx)]
+async fn decline(db: sqlx::PgPool, id: &str, reason: &str) -> anyhow::Result<Reply> {
+    Ok(Reply(Err(reason.to_owned())))
 }
 
 /// Makes one payment for each line `ACCOUNT ID`, and prints its balance or `failed`.
@@ -70,6 +79,11 @@ async fn main() {
             }
         }
         [action, url] if action == "debits" => locks.scope(debit_each_line(url)).await,
+        [action, url, id, reason] if action == "decline" => {
+            let db = sqlx::PgPool::connect(url).await.expect("a database");
+            let reply = locks.scope(decline(db, id, reason)).await;
+            println!("{}", reply.expect("a reply").0.expect_err("a decline"));
+        }
         [action, keys @ ..] if action == "all" => {
             assert!(locks.ready().await);
             println!("ready");

@@ -70,16 +70,23 @@ where
     }
 }
 
-/// Asks serde whether `T` is a `Result`. Two implementations of [`Decides`] would overlap, and a choice in the macro
-/// would miss an alias or a generic `T`, and so commit a decline.
+/// Asks serde whether `T` is a `Result`, or a newtype around one. Two implementations of [`Decides`] would overlap, and a
+/// choice in the macro would miss an alias or a generic `T`, and so commit a decline.
 fn form_of<T: DeserializeOwned>() -> Form {
     let mut form = Form::AlwaysOk;
-    drop(T::deserialize(Probe(&mut form)));
+    drop(T::deserialize(Probe {
+        form: &mut form,
+        form_of_result: Form::OkOrDecline,
+    }));
     form
 }
 
 /// A deserializer that records whether a type asks for a `Result`, and then fails.
-struct Probe<'a>(&'a mut Form);
+struct Probe<'a> {
+    form: &'a mut Form,
+    /// The form to record if the type asks for a `Result` at this level.
+    form_of_result: Form,
+}
 
 impl<'de> Deserializer<'de> for Probe<'_> {
     type Error = Error;
@@ -95,14 +102,25 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         if name == "Result" && variants == ["Ok", "Err"] {
-            *self.0 = Form::OkOrDecline;
+            *self.form = self.form_of_result;
         }
         self.deserialize_any(visitor)
     }
 
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(Self {
+            form_of_result: Form::WrappedDecline,
+            ..self
+        })
+    }
+
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+        seq tuple tuple_struct map struct identifier ignored_any
     }
 }
 

@@ -167,9 +167,9 @@ impl NotRun {
 pub trait Replay: Sync {
     type Value;
 
-    /// Whether the function has `once_per`, and its return type allows a decline.
-    fn can_decline(&self) -> bool {
-        false
+    /// Returns how the JSON of a decline begins, if the function has `once_per` and its return type allows one.
+    fn decline_prefix(&self) -> Option<&'static str> {
+        None
     }
 
     fn read(&self, options: &LockOptions, content: &Content) -> Result<Self::Value, LockError>;

@@ -15,7 +15,8 @@ pub(in crate::database) async fn prepare(session: &mut impl Session) -> Result<(
 
 /// Whether a result declines its request. The JSON decides, so a retry gets a decline exactly if the writes were undone.
 pub(super) fn is_decline(options: &LockOptions, json: &[u8]) -> bool {
-    options.can_decline() && json.starts_with(br#"{"Err":"#)
+    let prefix = options.decline_prefix();
+    prefix.is_some_and(|prefix| json.starts_with(prefix.as_bytes()))
 }
 
 /// Rolls back to the savepoint.

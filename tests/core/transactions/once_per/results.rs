@@ -97,6 +97,34 @@ async fn each_value_commits_unless_it_is_a_nested_err() {
     assert_outcome(Box::new(Err::<u8, u8>(2)), 0, r#"{"Err":2}"#).await;
 }
 
+/// 0.1.15 stores the same JSON for these values.
+#[tokio::test]
+async fn a_newtype_around_a_result_declines() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Newtype<T>(T);
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(transparent)]
+    struct Transparent<T> {
+        inner: T,
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Reply {
+        Ok(u8),
+        Err(u8),
+    }
+
+    let (inner, declined) = (Err::<u8, u8>(2), r#"{"Ok":{"Err":2}}"#);
+    assert_outcome(Newtype(inner), 0, declined).await;
+    assert_outcome(Newtype(Box::new(Newtype(inner))), 0, declined).await;
+    assert_outcome(Newtype(Transparent { inner }), 0, declined).await;
+    assert_outcome(Transparent { inner }, 0, r#"{"Err":2}"#).await;
+
+    assert_outcome(Newtype(Ok::<u8, u8>(2)), 1, r#"{"Ok":{"Ok":2}}"#).await;
+    assert_outcome(Newtype(Reply::Err(2)), 1, declined).await;
+    let nested = Newtype(Ok::<_, u8>(inner));
+    assert_outcome(nested, 1, r#"{"Ok":{"Ok":{"Err":2}}}"#).await;
+}
+
 #[tokio::test]
 async fn an_alias_can_put_any_type_into_a_nested_result() {
     /// Stands for a `Json` that implements the traits of serde, like the one of sqlx.
