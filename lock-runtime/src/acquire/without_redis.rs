@@ -42,7 +42,7 @@ impl Acquirer {
                 Some(other) if !other.redis_is_optional => (other.name, options.name),
                 _ => return,
             }
-        } else if !options.redis_is_optional && self.without_redis.is_used.load(Relaxed) {
+        } else if !options.redis_is_optional() && self.without_redis.is_used.load(Relaxed) {
             match self.without_redis.queue.function_with_turn(key) {
                 Some(other) => (options.name, other.name),
                 None => return,
@@ -66,7 +66,7 @@ impl WaitingCaller<'_> {
     pub(super) fn function(&self) -> Function {
         Function {
             name: self.options.name,
-            redis_is_optional: self.options.redis_is_optional,
+            redis_is_optional: self.options.redis_is_optional(),
         }
     }
 

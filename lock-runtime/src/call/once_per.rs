@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::Remember;
 use super::outcome::codec::fingerprint;
 use crate::manager::LockRequest;
+use crate::options::RedisUse;
 use without_nones::WithoutNones;
 
 /// Collects the template's values and the parameters of one call.
@@ -24,7 +25,7 @@ pub struct OncePer {
     request_error: Option<Arc<str>>,
     /// Why the first invalid value cannot be part of the key.
     key_error: Option<Arc<str>>,
-    redis_is_unused: bool,
+    redis: RedisUse,
 }
 
 impl OncePer {
@@ -56,7 +57,7 @@ impl OncePer {
     /// Implements `redis = unused`, which the builder API does not offer.
     #[must_use]
     pub fn without_redis(mut self) -> Self {
-        self.redis_is_unused = true;
+        self.redis = RedisUse::Unused;
         self
     }
 
@@ -80,8 +81,8 @@ impl LockRequest<Remember> {
             remember.request_hash = Some(once.request_hash());
             remember.key_error = once.key_error;
             remember.is_once_per = true;
-            remember.redis_is_unused = once.redis_is_unused;
         }
+        self.options.redis = self.options.redis.max(once.redis);
         self
     }
 }

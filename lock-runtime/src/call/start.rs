@@ -59,7 +59,7 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             wait.began
                 .get_or_insert_with(|| manager.quorum.runtime.now());
         }
-        if request.options.redis_is_optional && !request.options.redis_is_unused() {
+        if request.options.redis_is_optional() && !request.options.redis_is_unused() {
             metrics.init_without_redis_counter();
         }
         if request.options.remember.is_some() {

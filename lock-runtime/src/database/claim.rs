@@ -85,7 +85,7 @@ impl FirstStatements for Claim<'_> {
     ) -> Result<Self::Found, DatabaseError> {
         let options = &self.lease.options;
         let dialect = session.dialect();
-        let keeps_rows_locked = options.redis_is_optional && dialect == Dialect::Postgres;
+        let keeps_rows_locked = options.redis_is_optional() && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
         sweep(session, options.name, rows.count()).await?;
         let begun = if keeps_rows_locked {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::manager::LockRequest;
-use crate::options::OnLost;
+use crate::options::{OnLost, RedisUse};
 
 impl<R> LockRequest<R> {
     /// Waits indefinitely for the lock, even through outages.
@@ -103,7 +103,7 @@ impl<R> LockRequest<R> {
     /// Without a transaction, or with `every`, `fenced` or `hold_at_least`, the call returns
     /// [`InvalidCall`](crate::LockError::InvalidCall).
     pub fn redis_is_optional(mut self) -> Self {
-        self.options.redis_is_optional = true;
+        self.options.redis = self.options.redis.max(RedisUse::Optional);
         self
     }
 }

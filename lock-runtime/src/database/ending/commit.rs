@@ -153,7 +153,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
 
 fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
     let options = &lease.options;
-    options.redis_is_optional && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
+    options.redis_is_optional() && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
 }
 
 fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {

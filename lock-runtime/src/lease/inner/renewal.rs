@@ -40,7 +40,7 @@ impl LeaseInner {
             grants.map(|(_, grant)| grant.renewal()).collect()
         };
         let renewals = renewals.into_iter().map(|mut renewal| {
-            renewal.is_optional = self.options.redis_is_optional;
+            renewal.is_optional = self.options.redis_is_optional();
             renewal.run(send_by, until, &self.tenure)
         });
         let limit = self.max_concurrent_renewals();

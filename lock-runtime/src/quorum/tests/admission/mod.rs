@@ -22,6 +22,7 @@ use tokio::time::{Instant, advance, sleep, sleep_until};
 
 use crate::manager::ManagerInner;
 use crate::node::{Action, Node};
+use crate::options::RedisUse;
 use crate::quorum::{AcquireRequest, Fences, Quorum};
 use crate::runtime::Runtime;
 use crate::util::random;
@@ -379,7 +380,7 @@ async fn only_a_rejected_call_continues_without_redis() {
     let inner = &world.locks.inner;
     let was_granted = async |key: String| {
         let mut options = world.locks.lock(key).ttl(TTL).options;
-        options.redis_is_optional = true;
+        options.redis = RedisUse::Optional;
         let metrics = inner.meters.of("test");
         let lease = inner
             .acquirer
@@ -401,7 +402,7 @@ async fn only_a_rejected_call_continues_without_redis() {
         let key = format!("shared:{number}");
         let optional = async {
             let mut options = world.locks.lock(key.clone()).ttl(TTL).options;
-            options.redis_is_optional = true;
+            options.redis = RedisUse::Optional;
             let metrics = inner.meters.of("test");
             inner
                 .acquirer
