@@ -1,4 +1,4 @@
-//! Checks a function with `once_per`, and derives its request from its parameters.
+//! Checks a function with `once_per`, and derives its request and its `on_cancel` from its parameters.
 
 mod borrows;
 mod places;
@@ -9,13 +9,22 @@ use quote::{ToTokens, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, Result};
 
-use crate::args::{Args, Options};
+use crate::args::{Args, OnCancel, Options};
 use crate::item::{Form, Function};
 use crate::params::{self, Variable};
 use crate::span::generated_at;
 
-pub(super) use self::borrows::borrows;
+use self::borrows::borrows;
 use self::places::places;
+
+/// Sets `on_cancel = stop` for a body that borrows, which cannot outlive its caller. It can stop at any point, because
+/// its work is one transaction.
+pub(super) fn stop_if_borrowing(mut args: Args, function: &Function) -> Args {
+    if args.options.once_per.is_some() && borrows(function, &args.keys) {
+        args.options.on_cancel = Some(OnCancel::Stop);
+    }
+    args
+}
 
 pub(super) fn check(args: &Args, function: &Function) -> Result<()> {
     let options = &args.options;

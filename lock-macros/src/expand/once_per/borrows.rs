@@ -17,7 +17,7 @@ use crate::item::{Form, Function};
 use crate::key::Keys;
 use crate::params;
 
-pub(crate) fn borrows(function: &Function, keys: &Keys) -> bool {
+pub(super) fn borrows(function: &Function, keys: &Keys) -> bool {
     function.signature.inputs.iter().any(|input| match input {
         FnArg::Receiver(receiver) => match &receiver.kind {
             ReceiverKind::Reference(_, lifetime, _) => lifetime.as_ref().is_none_or(is_borrow),
