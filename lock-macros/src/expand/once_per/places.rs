@@ -32,6 +32,10 @@ impl Place {
         self.variable.unraw() == name.unraw() || name == "self" && self.variable == "__self"
     }
 
+    pub(super) fn is_whole_variable(&self) -> bool {
+        self.fields.is_empty()
+    }
+
     /// Whether this is `other` or a part of it, if both have the same variable.
     pub(super) fn is_within(&self, other: &Self) -> bool {
         self.fields.starts_with(&other.fields)

@@ -34,7 +34,7 @@ fn check_queries(args: &Args, body: &TokenStream, variable: &Ident) -> Result<()
         };
         let pool = pool.text(variable);
         let tx = args.options.transaction.to_token_stream();
-        let note = if is_instrumented(body) {
+        let note = if used.is_whole_variable() && is_instrumented(body) {
             format!(
                 "\nnote: `#[instrument]` records every parameter, so give it `skip({variable})`"
             )
