@@ -43,7 +43,7 @@ impl CallMetrics {
     pub(crate) fn init_leader_series(&self) {}
     pub(crate) fn leader_failed(&self) {}
     pub(crate) fn handed_over(&self) {}
-    pub(crate) fn held(&self, _: Duration, _: Duration) {}
+    pub(crate) fn held(&self, _: Duration, _: Option<Duration>) {}
     pub(crate) fn cancelled(&self, _: Cancellation) {}
     pub(crate) fn init_result_counters(&self) {}
     pub(crate) fn result(&self, _: ResultOutcome) {}
