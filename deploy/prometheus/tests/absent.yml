@@ -27,7 +27,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down or cannot be scraped. Its other lock alerts cannot fire until this is fixed. Check its pods and scrape targets."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockAllMetricsAbsent
         eval_time: 25m
@@ -61,7 +61,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: mail}
             exp_annotations:
               summary: "mail: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down or cannot be scraped. Its other lock alerts cannot fire until this is fixed. Check its pods and scrape targets."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockMetricsAbsent
         eval_time: 25m
@@ -88,10 +88,30 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down or cannot be scraped. Its other lock alerts cannot fire until this is fixed. Check its pods and scrape targets."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockMetricsAbsent
         eval_time: 249m
+        exp_alerts: []
+
+  - name: a service switches to in-memory nodes, and is not scraped for two minutes after an hour
+    interval: 1m
+    input_series:
+      - series: up{namespace="shop", job="payments", instance="a"}
+        values: 1x80 stale _ 1x30
+      - series: lock_node_up{namespace="shop", job="payments", instance="a", lock_node="n1"}
+        values: 1x5 stale
+    alert_rule_test:
+      - alertname: LockMetricsAbsent
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: shop, job: payments}
+            exp_annotations:
+              summary: "payments: all processes have stopped reporting lock metrics"
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+              runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
+      - alertname: LockMetricsAbsent
+        eval_time: 110m
         exp_alerts: []
 
   # The rules are loaded before the first service with locks is deployed.
