@@ -57,7 +57,7 @@ impl CallLosses {
                 tracing::error!(
                     name,
                     left_out,
-                    "lock vanished from Redis while its function ran, so another holder may have run too; look for a flush, an eviction, a failover or a restart"
+                    "lock vanished from Redis while its function ran, so another holder may have run too; look for a flush, an eviction, a failover, a restart, or a command of your application on the same key"
                 );
             });
         }

@@ -267,3 +267,19 @@ async fn a_burst_of_queued_releases_is_counted() {
     fleet.servers()[0].resume();
     assert_eq!(losses(&locks).await, 2500);
 }
+
+#[tokio::test]
+async fn the_report_names_a_command_of_the_application_as_a_cause() {
+    logs::capture();
+    let fleet = Fleet::start(1);
+    let locks = fleet.patient_manager().await;
+
+    let evict_cache = async |_| fleet.servers()[0].command::<()>(&["DEL", "k"]);
+    request(&locks).run(evict_cache).await.unwrap();
+
+    assert_eq!(losses(&locks).await, 1);
+    assert_eq!(
+        reports_of("a command of your application on the same key"),
+        1
+    );
+}
