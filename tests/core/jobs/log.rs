@@ -132,3 +132,20 @@ async fn the_run_after_a_successful_retry_is_on_schedule() {
         &[&["no earlier record"], &["retry"], &["on schedule"]],
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_cron_job_announces_a_second_due_time() {
+    logs::capture();
+    let locks = pod();
+    let each_second = locks.lock("cron").cron("* 2 14 * * *");
+    let periodic = locks.lock("every").every(HOUR);
+    spawn(locks.repeat(move || each_second.clone().run(|_| work())));
+    spawn(locks.repeat(move || periodic.clone().run(|_| work())));
+    until("01 00:01").await;
+
+    let both = "next=2025-01-01T14:02:00Z then=2025-01-01T14:02:01Z";
+    assert_eq!(logged("job scheduled").len(), 2);
+    assert_eq!(logged("then="), logged(both));
+    assert_eq!(logged(both).len(), 1);
+    assert_eq!(logged("WARN"), [""; 0]);
+}

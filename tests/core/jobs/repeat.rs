@@ -94,7 +94,8 @@ async fn a_new_pod_logs_the_next_due_time_and_the_missed_ones() {
             .map(|line| line[line.len() - 12..].to_owned())
             .collect::<Vec<_>>()
     };
-    assert_eq!(times("job scheduled"), ["04T03:00:00Z"]);
+    let scheduled = "next=2025-01-04T03:00:00Z then=2025-01-05T03:00:00Z";
+    assert_eq!(logged(scheduled).len(), 1);
     assert_eq!(times("job missed"), ["02T03:00:00Z", "03T03:00:00Z"]);
 }
 

@@ -331,7 +331,8 @@ impl Plan {
         Wake::At(until)
     }
 
-    /// Logs "job scheduled" with the time of the next run or retry, at most once per plan.
+    /// Logs "job scheduled" with the time of the next run or retry, at most once per plan. For `cron`, it adds the due
+    /// time after that, which reveals an expression that matches more often than intended.
     fn announce(&mut self, report: &JobReport, wake: Option<&Wake>) {
         let quorum = &report.manager.quorum;
         let next = match (report.options.schedule, wake) {
@@ -348,7 +349,10 @@ impl Plan {
             _ => return,
         };
         self.is_announced = true;
-        tracing::info!(name = report.options.name, next = %Utc(next), "job scheduled");
+        let timetable = report.options.timetable();
+        let then = timetable.and_then(|it| it.calendar.next(next));
+        let then = then.map(|then| tracing::field::display(Utc(then)));
+        tracing::info!(name = report.options.name, next = %Utc(next), then, "job scheduled");
     }
 }
 
