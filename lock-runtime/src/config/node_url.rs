@@ -223,7 +223,7 @@ fn read_cluster(location: &str) -> Result<ParsedLocation, &'static str> {
     let (authority, path) = location.split_once('/').unwrap_or((location, ""));
     if !["", "0"].contains(&path) {
         return Err(
-            "a cluster only has database 0; write redis+cluster://host:6379 without a database",
+            "only database 0 is supported in a cluster; write redis+cluster://host:6379 without a database",
         );
     }
     let (hosts, login) = read_hosts(authority, 6379, "")?;

@@ -74,6 +74,34 @@ async fn the_documented_permissions_are_enough() {
     );
 }
 
+/// Only Valkey restricts users to databases.
+#[tokio::test]
+async fn a_forbidden_database_is_named() {
+    let valkey = super::repository("target/conda/valkey-9.1/bin/valkey-server");
+    let advice = "this test needs Valkey: run `scripts/test --tools servers`";
+    assert!(valkey.exists(), "{advice}");
+    let options = RedisServer::options().binary(&valkey);
+    let server = options.everything_permitted().start();
+    server.command::<()>(&acl::command());
+    let manager = |database| {
+        let url = format!("redis://shop:password@{}/{database}", server.name());
+        let builder = lock_tests::patient_builder().node(url).prefix("shop:");
+        builder.build().expect("the configuration is valid")
+    };
+    let connected = manager(0);
+    lock_tests::ready(&connected).await;
+
+    server.command::<()>(&["ACL", "SETUSER", "shop", "db=1"]);
+
+    for (locks, database) in [(connected, 0), (manager(0), 0), (manager(2), 2)] {
+        let error = locks.lock("k").acquire().await.unwrap_err().to_string();
+        for text in [error, locks.check().await.to_string()] {
+            let names_it = text.contains(&format!("must allow database {database}"));
+            assert!(names_it && !text.contains("~shop:"), "{text}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn each_missing_command_permission_is_reported() {
     use Severity::{Problem, Warning};

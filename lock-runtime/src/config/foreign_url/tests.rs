@@ -82,7 +82,7 @@ fn an_unsupported_form_names_its_equivalent() {
         ("redis://h?user=u&pass=p", "user:password@"),
         ("redis+unix://u:p@h/path", "redis+unix:///path[?user="),
         ("unix:/path", "redis+unix:///path"),
-        ("redis-cluster://h/1", "database 0"),
+        ("redis-cluster://h/1", "only database 0 is supported"),
         ("redis-cluster://h?node=b", "node=host:port"),
         ("redis-cluster://h?node=b%40c:1", "node=host:port"),
         ("redis-cluster://h?node=b:1,c:2", "node=host:port"),

@@ -33,6 +33,8 @@ pub(crate) enum ServerErrorKind {
     UnknownGroup,
     CommandNotPermitted,
     KeyNotPermitted,
+    /// The user's ACL excludes the selected database, which Valkey 9.1 supports.
+    DatabaseNotPermitted,
     Other,
 }
 
@@ -50,6 +52,7 @@ impl ServerErrorKind {
             "NOAUTH" | "WRONGPASS" => Self::LoggedOut,
             "NOSCRIPT" => Self::NoScript,
             "READONLY" => Self::ReadOnly,
+            "NOPERM" if detail.contains(" to access database") => Self::DatabaseNotPermitted,
             "NOPERM" if detail.contains(" to access ") => Self::KeyNotPermitted,
             "NOPERM" => Self::CommandNotPermitted,
             // Before Redis 7.0, an error inside a script is wrapped in a generic `ERR` message.
@@ -86,6 +89,10 @@ mod tests {
             (
                 "NOPERM No permissions to access a key",
                 Kind::KeyNotPermitted,
+            ),
+            (
+                "NOPERM No permissions to access database",
+                Kind::DatabaseNotPermitted,
             ),
             ("ERR No such master with that name", Kind::UnknownGroup),
             ("ERR READONLY", Kind::Other),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use redis::{ErrorKind, RedisConnectionInfo, RedisError};
 
 use super::{Evidence, TOO_LONG, TOO_LONG_KIND};
+use crate::node::ServerErrorKind;
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::redis::unexpected::NOT_REDIS;
 use crate::util::fmt::Visible;
@@ -69,6 +70,20 @@ pub(in crate::node::redis) fn without_password(
     }
 }
 
+/// Redacts a server's message. If the user may not access the database, also names it, which the server does not.
+pub(in crate::node::redis) fn for_operator(
+    reason: Arc<str>,
+    login: &RedisConnectionInfo,
+) -> Arc<str> {
+    let kind = ServerErrorKind::read(&reason);
+    let reason = without_password(reason, login);
+    if kind != ServerErrorKind::DatabaseNotPermitted {
+        return reason;
+    }
+    let database = login.db();
+    format!("{reason} (the user's ACL must allow database {database}, which this node uses)").into()
+}
+
 /// Diagnoses why a new connection failed, from the error and what the transport observed.
 pub(in crate::node::redis) fn explain(
     error: &RedisError,
@@ -101,7 +116,7 @@ pub(in crate::node::redis) fn explain(
         }
         _ => {
             let reason = text(error);
-            cause(error, &reason).because(without_password(reason, login))
+            cause(error, &reason).because(for_operator(reason, login))
         }
     }
 }

@@ -38,7 +38,7 @@ use crate::util::mutex::Locked;
 pub(crate) use address::Address;
 pub(crate) use drivers::Drivers;
 pub(super) use drivers::RunningDriver;
-pub(super) use messages::{explain, text, visible, without_password};
+pub(super) use messages::{explain, for_operator, text, visible, without_password};
 pub(super) use transport::{Evidence, NameLookup, Transport};
 
 /// The future that performs a connection's I/O. It resolves to the reason why the connection closed.
