@@ -405,6 +405,19 @@ mod assertions {
             .expect_err("no panic outside a guarded function");
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn assert_held_panics_once_the_lock_is_lost() {
+        #[distributed_lock(key = "k", ttl = "1s", extend = false, on_lost = continue)]
+        async fn outlasts_its_lock() -> Result<bool, LockError> {
+            assert_held();
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            Ok(std::panic::catch_unwind(assert_held).is_err())
+        }
+
+        let has_panicked = LockManager::in_memory().scope(outlasts_its_lock());
+        assert!(has_panicked.await.expect("free"));
+    }
+
     #[distributed_lock(key = "outer", ttl = "60s", manager = locks)]
     async fn outer(locks: &LockManager) -> Result<u32, LockError> {
         let inner = guarded(locks).await?;

@@ -270,3 +270,27 @@ async fn the_newest_request_counts_if_the_nodes_differ() {
         assert!(age < 10 * MINUTE, "{age:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_during_a_later_job_of_the_same_closure_is_kept() {
+    let locks = pod();
+    let first = locks.lock("job").ttl(TTL).cron("0 3 * * *").catch_up(HOUR);
+    let slow = locks.lock("slow").ttl(TTL).cron("0 3 * * *");
+    spawn(locks.repeat(move || {
+        let (first, slow) = (first.clone(), slow.clone());
+        async move {
+            drop(first.run(|_| work()).await);
+            slow.run(|_| tokio::time::sleep(2 * HOUR)).await
+        }
+    }));
+    // This loop keeps the manager's copy of the requests current while the other one is in its call.
+    let other = locks.lock("other").ttl(TTL).cron("0 12 * * *");
+    spawn(locks.repeat(move || other.clone().run(|_| async {})));
+
+    until("01 04:30").await;
+    locks.clear_last_run("job").await.unwrap();
+    locks.request_run("job").await.unwrap();
+
+    until("01 06:00").await;
+    assert_eq!(begun(), ["01 03:00", "01 05:00"]);
+}

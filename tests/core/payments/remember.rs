@@ -220,6 +220,23 @@ async fn a_holder_that_lost_its_lock_returns_the_result_of_the_next_one() {
     assert_eq!((got.value, got.is_fresh), (2, false));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_retry_gets_its_result_while_a_plain_lock_that_queued_behind_the_first_call_is_held() {
+    let shop = Shop::new();
+    let pay = || {
+        shop.lock("k").run(|_| async {
+            sleep(SECOND).await;
+            Ok::<_, ()>(1)
+        })
+    };
+    let plain = shop.0.lock("k").ttl(TTL).wait(TTL).acquire();
+    let (first, lease) = tokio::join!(biased; pay(), plain);
+    let _lease = lease.unwrap();
+
+    assert!(first.unwrap().unwrap().is_fresh);
+    assert!(!pay().await.unwrap().unwrap().is_fresh);
+}
+
 #[tokio::test]
 async fn invalid_options_are_refused() {
     let shop = Shop::new();

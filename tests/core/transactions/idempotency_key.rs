@@ -1,8 +1,8 @@
 //! `idempotency_key` is another spelling of the first key, so a rollout can switch between the two.
 
 use super::support::*;
-use lock_runtime::distributed_lock;
-use lock_tests::{Fleet, logs};
+use lock_runtime::{LockRequest, distributed_lock};
+use lock_tests::{Fleet, Mode, logs};
 use sqlx::SqlitePool;
 
 #[distributed_lock(key = "pay:{id}", remember = "1h", request = id)]
@@ -80,4 +80,29 @@ async fn conflicts_are_logged_with_a_rate_limit_and_without_the_key() {
     let lines: Vec<_> = log.lines().filter(is_report).collect();
     assert!((1..10).contains(&lines.len()), "{log}");
     assert!(lines[0].contains("::swapped") && !lines[0].contains("account"));
+}
+
+/// The order's result is in Redis, from before its function got `transaction` and a second key.
+#[tokio::test]
+async fn a_result_is_not_given_to_the_callers_that_wait_for_another_of_its_keys() {
+    let (fleet, db) = (Fleet::start(1).behind_proxies(), sqlite().await);
+    let locks = fleet.patient_manager().await;
+    let order = locks.lock("order:1").ttl(TTL).remember(HOUR);
+    let stored = order.run(|_| async { Ok::<_, ()>(1) });
+    stored.await.unwrap().unwrap();
+    // The delay lets the refund queue while the order waits for its response.
+    fleet.proxies()[0].set(Mode::Delay {
+        requests: Duration::ZERO,
+        answers: Duration::from_millis(50),
+    });
+    let pay = async |lock: LockRequest| {
+        let lock = lock.ttl(TTL).wait(TTL).remember(HOUR).request(&1);
+        let lock = lock.redis_is_optional().transaction(&db);
+        let paid = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(2) }));
+        paid.await.unwrap().unwrap().value
+    };
+
+    let order = pay(locks.lock_all(["order:1", "refund:1"]));
+    let refund = pay(locks.lock("refund:1"));
+    assert_eq!(tokio::join!(biased; order, refund), (1, 2));
 }

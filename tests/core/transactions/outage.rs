@@ -4,10 +4,10 @@ use super::*;
 use lock_runtime::transaction::{Database, DatabaseError};
 use lock_runtime::{LockRequest, Once};
 use lock_tests::logs;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -96,5 +96,38 @@ async fn a_job_that_waits_for_its_database_is_not_reported_as_hanging() {
     assert!(
         log.contains("pool timed out") && !log.contains("max_hold") && !log.contains("job started"),
         "{log}"
+    );
+}
+
+/// Refuses each connection at once, and records when that happened.
+#[derive(Clone, Default)]
+struct Refusing(Arc<Mutex<Vec<Instant>>>);
+
+impl Database for Refusing {
+    type Session = <PgPool as Database>::Session;
+
+    async fn connect(&self) -> Result<Self::Session, DatabaseError> {
+        self.0.lock().unwrap().push(Instant::now());
+        Err(DatabaseError::new(None, "connection refused"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_tries_its_database_in_each_quarter_of_a_short_catch_up() {
+    let locks = LockManager::in_memory_at(UNIX_EPOCH + 480_000 * HOUR);
+    let (db, catch_up) = (Refusing::default(), 8 * SECOND);
+    let (attempts, closes) = (db.0.clone(), Instant::now() + catch_up);
+    let job = locks.lock("job").cron("0 0 * * *").catch_up(catch_up);
+    tokio::spawn(locks.repeat(move || {
+        let job = job.clone().transaction(db.clone());
+        job.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+    }));
+    sleep(catch_up).await;
+
+    let times = [attempts.lock().unwrap().clone(), vec![closes]].concat();
+    let longest_gap = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+    assert!(
+        longest_gap.unwrap() <= catch_up / 4 + SECOND / 10,
+        "{longest_gap:?}"
     );
 }

@@ -348,3 +348,34 @@ async fn a_release_in_the_background_still_follows_the_commit() {
         assert_eq!(rows(&postgres), (before + 1).to_string());
     }
 }
+
+/// Both transactions claim the leader's row, so the second would displace the first.
+#[tokio::test]
+async fn transactions_take_turns_under_their_outermost_lock() {
+    let ((postgres, db), locks) = (start().await, alone());
+    let book_alone = async |id: u8| {
+        let invoice = locks.lock(format!("invoice:{id}")).ttl(TTL).wait(TTL);
+        let watched = db.clone();
+        let booked = invoice.transaction(&db).run(move |tx, _| {
+            Box::pin(async move {
+                let owner = "SELECT owner FROM lock_claims_v1 WHERE key = 'leader'";
+                let owner = || sqlx::query_scalar::<_, Vec<u8>>(owner).fetch_one(&watched);
+                let own = owner().await?;
+                for _ in 0..20 {
+                    assert_eq!(owner().await?, own, "another transaction has begun");
+                }
+                book(tx, "account", "").await
+            })
+        });
+        booked.await.unwrap().unwrap();
+    };
+    let tenant = |id| {
+        let lock = locks.lock(format!("tenant:{id}")).ttl(TTL);
+        lock.run(move |_| book_alone(id))
+    };
+
+    let leader = locks.lock("leader").ttl(TTL);
+    let both = leader.run(async |_| tokio::try_join!(tenant(1), tenant(2)));
+    both.await.unwrap().unwrap();
+    assert_eq!(rows(&postgres), "2");
+}

@@ -154,6 +154,21 @@ async fn one_lease_with_very_many_locks_is_renewed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lease_with_very_many_locks_ends_with_the_one_that_was_renewed_first() {
+    let ([node], locks) = manager();
+    let request = locks.lock_all((0..1_000).map(|number| format!("k{number}")));
+    let ttl = 3 * SECOND;
+    let lease = request.ttl(ttl).acquire().await.expect("free");
+    node.set_speed(SPEED);
+
+    let began = Instant::now();
+    lease.extend().await.expect("it is held");
+
+    assert!(began.elapsed() > NODE_TIMEOUT, "it takes several rounds");
+    assert!(began.elapsed() + lease.remaining() < ttl);
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_locks_survive_an_outage_which_is_not_taken_for_an_overload() {
     let ([node], locks) = manager();
     let _leases = hold(&locks, 3_000, 3 * SECOND).await;

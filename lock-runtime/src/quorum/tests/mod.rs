@@ -50,6 +50,8 @@ mod admission;
 mod bursts;
 mod health;
 mod majority;
+#[cfg(feature = "cron")]
+mod retries;
 mod storm;
 mod vanished;
 mod yielding;

@@ -126,6 +126,21 @@ async fn a_newtype_around_a_result_declines() {
 }
 
 #[tokio::test]
+async fn without_once_per_a_nested_err_commits() {
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", database = db, transaction = tx)]
+    async fn pay(db: SqlitePool) -> Result<Result<(), u8>, Error> {
+        write(tx).await?;
+        Ok(Err(2))
+    }
+
+    let db = ledger().await;
+    for _attempt in 0..2 {
+        assert_eq!(alone().scope(pay(db.clone())).await.unwrap(), Err(2));
+    }
+    assert_eq!(outcome(&db).await, (1, r#"{"Err":2}"#.to_owned()));
+}
+
+#[tokio::test]
 async fn an_alias_can_put_any_type_into_a_nested_result() {
     /// Stands for a `Json` that implements the traits of serde, like the one of sqlx.
     #[derive(Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! `redis = unused`, beside real Redis servers. Each test runs on PostgreSQL and on SQLite.
 
 mod shared_key;
+mod shutdown;
 
 use super::*;
 use futures_util::FutureExt;
@@ -252,9 +253,12 @@ async fn max_hold_and_a_lost_enclosing_lock_stop_it() {
         } else {
             SECOND / 10
         };
-        limited.max_hold = limited.ttl;
+        let max_hold = limited.ttl + SECOND / 2;
+        limited.max_hold = max_hold;
+        let began = std::time::Instant::now();
         let error = lock_error(unused(limited, 1, pending().boxed()).await);
         assert!(error.to_string().contains("max_hold is over"), "{error}");
+        assert!(began.elapsed() >= max_hold, "it has stopped after its ttl");
 
         let outer = bank.locks.lock("outer").ttl(TTL);
         let locks = bank.locks.clone();
@@ -271,55 +275,6 @@ async fn max_hold_and_a_lost_enclosing_lock_stop_it() {
 
         assert_eq!(bank.locks.shutdown(DEADLINE).await.stopped, 0);
         assert_eq!(bank.rows().await, 0);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_ends() {
-    on_each_database(async |mut bank, fleet| {
-        for (id, grace) in [(1, DEADLINE), (2, Duration::ZERO)] {
-            bank.locks = fleet.patient_manager().await;
-            let running = Running::start(|work| unused(bank.clone(), id, work)).await;
-            let queued = bank.queue(9);
-            let mut shutdown = bank.locks.shutdown(grace).boxed();
-            let early = (&mut shutdown).now_or_never();
-
-            let error = lock_error(queued.await);
-            assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
-            if grace.is_zero() {
-                let error = lock_error(running.0.await.unwrap());
-                assert!(matches!(error, LockError::Lost { .. }), "{error}");
-            } else {
-                assert_eq!(early, None);
-                running.finish().await.unwrap();
-                assert_eq!(shutdown.await.stopped, 0);
-            }
-        }
-        assert_eq!(bank.rows().await, 1);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
-    /// Keys are taken in sorted order, so the shared key is the last one that this call waits for.
-    #[distributed_lock(key = "wallet", once_per = "pay:{id}", ignore = [work], ttl = "30s", redis = unused,
-        manager = bank.locks, database = bank.db, transaction = _tx)]
-    async fn pay(bank: Bank, id: u8, work: Work) -> Paid {
-        work.await.map(|()| 0)
-    }
-
-    on_each_database(async |bank, _| {
-        let running = Running::start(|work| pay(bank.clone(), 1, work)).await;
-        let mut queued = pay(bank.clone(), 2, nothing()).boxed();
-        assert!((&mut queued).now_or_never().is_none());
-        running.finish().await.unwrap();
-        let _keeps_draining = bank.locks.lock("other").ttl(TTL).acquire().await.unwrap();
-        assert_eq!(bank.locks.shutdown(HOUR).now_or_never(), None);
-
-        let error = lock_error(queued.await);
-        assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
     })
     .await;
 }
