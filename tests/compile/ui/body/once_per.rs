@@ -130,4 +130,12 @@ async fn aliased_key(db: impl Database + Send + 'static, customer: u64, id: Key)
     Ok(())
 }
 
+impl Bank {
+    #[tracing::instrument(skip(self))]
+    #[distributed_lock(once_per = "pay:{id}", database = self.0, transaction = tx)]
+    async fn skips_itself(&self, id: u64) -> Done {
+        charge_fee(&self.0).await
+    }
+}
+
 fn main() {}
