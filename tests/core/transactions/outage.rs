@@ -112,22 +112,25 @@ impl Database for Refusing {
     }
 }
 
+/// The backoff is random, so one outage could stay within the limit by chance.
 #[tokio::test(start_paused = true)]
 async fn a_job_tries_its_database_in_each_quarter_of_a_short_catch_up() {
-    let locks = LockManager::in_memory_at(UNIX_EPOCH + 480_000 * HOUR);
-    let (db, catch_up) = (Refusing::default(), 8 * SECOND);
-    let (attempts, closes) = (db.0.clone(), Instant::now() + catch_up);
-    let job = locks.lock("job").cron("0 0 * * *").catch_up(catch_up);
-    tokio::spawn(locks.repeat(move || {
-        let job = job.clone().transaction(db.clone());
-        job.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
-    }));
-    sleep(catch_up).await;
+    let catch_up = 8 * SECOND;
+    for _outage in 0..30 {
+        let locks = LockManager::in_memory_at(UNIX_EPOCH + 480_000 * HOUR);
+        let db = Refusing::default();
+        let (attempts, closes) = (db.0.clone(), Instant::now() + catch_up);
+        let job = locks.lock("job").cron("0 0 * * *").catch_up(catch_up);
+        let repeat = tokio::spawn(locks.repeat(move || {
+            let job = job.clone().transaction(db.clone());
+            job.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+        }));
+        sleep(catch_up).await;
+        repeat.abort();
 
-    let times = [attempts.lock().unwrap().clone(), vec![closes]].concat();
-    let longest_gap = times.windows(2).map(|pair| pair[1] - pair[0]).max();
-    assert!(
-        longest_gap.unwrap() <= catch_up / 4 + SECOND / 10,
-        "{longest_gap:?}"
-    );
+        let times = [attempts.lock().unwrap().clone(), vec![closes]].concat();
+        for gap in times.windows(2).map(|pair| pair[1] - pair[0]) {
+            assert!(gap <= catch_up / 4 + SECOND / 10, "{gap:?}");
+        }
+    }
 }
