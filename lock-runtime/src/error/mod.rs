@@ -179,7 +179,7 @@ pub enum LockError {
         reason: Arc<str>,
     },
 
-    /// The idempotency key was already used for a different `request`.
+    /// The idempotency key was already used with other parameters (`once_per`) or a different `request`.
     #[non_exhaustive]
     Conflict {
         /// The lock key.

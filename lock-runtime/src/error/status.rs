@@ -11,7 +11,7 @@ impl LockError {
     /// |---|---|
     /// | 400 | An invalid key, because keys are usually built from client input |
     /// | 409 | The job is already done or not due |
-    /// | 422 | The idempotency key was used for a different `request` |
+    /// | 422 | The idempotency key was used with other parameters or a different `request` |
     /// | 429 | The lock is busy |
     /// | 500 | A programming or configuration error, an unreadable record, a lost lock, an in-doubt key, a refused transaction or an unconfirmed commit. Some of the work may have been done. |
     /// | 503 | An outage, overload, shutdown, full nodes or a rollback. The client can retry. |

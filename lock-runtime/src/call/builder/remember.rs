@@ -59,7 +59,7 @@ impl<T> Remembered<T> {
 }
 
 impl LockRequest {
-    /// Makes the lock key an idempotency key: an `Ok` value is stored as JSON for `time`, and returned to later calls.
+    /// Makes the lock key a result key: an `Ok` value is stored as JSON for `time`, and returned to later calls.
     ///
     /// Those calls do not run their closure. Errors are not stored, so a failed call can be retried. The closure runs
     /// as with [`finish_on_cancel`](#method.finish_on_cancel).
