@@ -3,16 +3,21 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 8] = [
+const EXCERPTS: [(&str, &[&str]); 9] = [
     (
         "docs/guide/shutdown.md",
         &[
             "tests/extended/docs/payments/actix_handler.rs",
             "tests/extended/docs/payments/failing_server.rs",
+            "tests/core/docs/shutdown/two_servers.rs",
+        ],
+    ),
+    (
+        "docs/recipes/shutdown.md",
+        &[
             "tests/core/docs/shutdown/consumer.rs",
             "tests/core/docs/shutdown/startup.rs",
             "tests/core/docs/shutdown/token.rs",
-            "tests/core/docs/shutdown/two_servers.rs",
         ],
     ),
     (

@@ -1,8 +1,7 @@
-//! The guide's code for a consumer, two servers, a cancellation token and a slow startup.
+//! The printed code for a consumer, two servers, a cancellation token and a slow startup.
 
 use crate::lease::shutdown::HOUR;
 use crate::lease::shutdown::serve::{SECOND, raise};
-use anyhow::Result;
 use libc::SIGTERM;
 use lock_runtime::{LockError, LockManager, StopSignal, distributed_lock, stop_signal};
 use lock_tests::{DEADLINE, Disk, Fleet, eventually};

@@ -1,4 +1,8 @@
-async fn link_token(stop: StopSignal, token: CancellationToken, tasks: TaskTracker) -> Result<()> {
+async fn link_token(
+    stop: StopSignal,
+    token: CancellationToken,
+    tasks: TaskTracker,
+) -> anyhow::Result<()> {
     token.run_until_cancelled(stop).await;
     token.cancel();
 
