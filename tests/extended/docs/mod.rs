@@ -2,4 +2,5 @@
 
 mod jobs;
 mod payments;
+mod slow_api;
 mod transactions;
