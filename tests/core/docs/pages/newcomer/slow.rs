@@ -56,8 +56,15 @@ async fn line_with(peer: &mut Peer, text: &str) -> String {
 async fn assert_first_program_runs(project: &Project) {
     let fleet = Fleet::start(1);
     project.build(&block("README.md", "lock-runtime", "rust"));
+    let readme = read(&repository().join("README.md"));
+    let (_, prefix) = readme.split_once(" LOCK_PREFIX=").unwrap();
+    let (prefix, _) = prefix.split_once(" cargo run\n").unwrap();
+    // Without the prefix, this value would count as another holder's lock.
+    fleet.servers()[0].command::<()>(&["SET", "order:1", "a cached order"]);
     for nodes in ["memory()".into(), fleet.lock_nodes()] {
-        let (status, mut lines) = Peer::start(project.command(Some(&nodes))).finish().await;
+        let mut command = project.command(Some(&nodes));
+        command.env("LOCK_PREFIX", prefix);
+        let (status, mut lines) = Peer::start(command).finish().await;
         assert!(status.success(), "{lines:?}");
         lines.sort();
         assert!(lines[0].contains("`order:1` is busy"), "{lines:?}");
