@@ -435,3 +435,17 @@ mod assertions {
         assert_eq!(locks.stats().releases_unconfirmed, 0);
     }
 }
+
+#[tokio::test]
+async fn the_guide_normalizes_a_key() {
+    #[distributed_lock(key = "signup:{email.trim().to_lowercase()}", ttl = "60s")]
+    async fn sign_up(email: &str) -> Result<(), LockError> {
+        Ok(())
+    }
+
+    let locks = LockManager::in_memory();
+    let lease = locks.lock("signup:ann@example.com").acquire().await;
+    let _lease = lease.expect("free");
+    let error = locks.scope(sign_up(" Ann@Example.com")).await.unwrap_err();
+    assert!(error.is_busy(), "{error}");
+}

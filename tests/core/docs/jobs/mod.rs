@@ -1,5 +1,7 @@
 //! The recipes for jobs, as `docs/guide/jobs.md` and `docs/recipes` print them. Only the empty function at their end is replaced.
 
+mod renamed;
+
 #[test]
 fn the_pages_print_these_recipes() {
     let pages = concat!(

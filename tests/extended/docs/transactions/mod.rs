@@ -8,6 +8,7 @@ mod extension;
 mod handler;
 mod long_form;
 mod once;
+mod own_table;
 mod refusal;
 mod relay;
 mod restore;
@@ -69,6 +70,7 @@ fn the_pages_print_these_recipes() {
         (recipes, include_str!("webhook.rs")),
         (recipes, include_str!("subscription.rs")),
         (recipes, include_str!("transfer.rs")),
+        (recipes, include_str!("enqueue.rs")),
         (recipes, include_str!("outbox.rs")),
         (recipes, include_str!("ship.rs")),
     ] {

@@ -4,12 +4,18 @@ use super::replica;
 use crate::transactions::{start, until};
 use lock_tests::{DEADLINE, Disk, Fleet, eventually, stays};
 use std::sync::Mutex;
+include!("enqueue.rs");
 include!("outbox.rs");
 
 static PUBLISHED: Mutex<Vec<i64>> = Mutex::new(Vec::new());
 
 fn published() -> Vec<i64> {
     PUBLISHED.lock().unwrap().clone()
+}
+
+fn create_outbox(postgres: &lock_tests::Postgres) {
+    let page = include_str!("../../../../docs/recipes/outbox.md");
+    postgres.query(super::block(page, "# Relay an outbox", "sql"));
 }
 
 /// A message names what happens at its first attempt.
@@ -27,10 +33,9 @@ async fn publish(id: i64, message: &str) -> anyhow::Result<()> {
 #[tokio::test]
 async fn no_message_is_lost_in_a_failure_a_rollout_or_an_outage() {
     let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
-    postgres.query(
-        "CREATE TABLE outbox (id bigserial, message text);
-         INSERT INTO outbox (message) VALUES ('fails'), ('panics'), ('hangs'), ('works')",
-    );
+    create_outbox(&postgres);
+    postgres
+        .query("INSERT INTO outbox (message) VALUES ('fails'), ('panics'), ('hangs'), ('works')");
     let old = fleet.patient_manager().await;
     start_relay(&old, db.clone());
     eventually(DEADLINE, "the third message hangs", || {
@@ -55,10 +60,8 @@ async fn no_message_is_lost_in_a_failure_a_rollout_or_an_outage() {
 #[tokio::test]
 async fn after_a_kill_another_replica_repeats_only_the_last_message() {
     let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
-    postgres.query(
-        "CREATE TABLE outbox (id bigserial, message text);
-         INSERT INTO outbox (message) VALUES ('works'), ('hangs'), ('works')",
-    );
+    create_outbox(&postgres);
+    postgres.query("INSERT INTO outbox (message) VALUES ('works'), ('hangs'), ('works')");
     let standby = fleet.patient_manager().await;
     let mut leader = replica(&fleet, &postgres, &["relay"]);
     leader.expect("1").await;
@@ -74,4 +77,21 @@ async fn after_a_kill_another_replica_repeats_only_the_last_message() {
     .await;
     until(&postgres, "SELECT count(*) FROM outbox", "0").await;
     assert_eq!(published(), [2, 3]);
+}
+
+#[tokio::test]
+async fn only_a_committed_payment_leaves_a_message() {
+    #[lock_runtime::distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    async fn pay(db: &sqlx::PgPool, id: &str) -> anyhow::Result<Result<(), ()>> {
+        enqueue(tx, id).await?;
+        anyhow::ensure!(id != "fails");
+        Ok((id == "commits").then_some(()).ok_or(()))
+    }
+
+    let (postgres, db) = start().await;
+    create_outbox(&postgres);
+    for id in ["fails", "declines", "commits", "commits"] {
+        drop(LockManager::in_memory().scope(pay(&db, id)).await);
+    }
+    assert_eq!(postgres.query("SELECT message FROM outbox"), "commits");
 }
