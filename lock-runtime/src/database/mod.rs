@@ -56,7 +56,8 @@ pub trait Database: Sync {
 /// A connection that is checked out for one call.
 ///
 /// A session can be dropped at any `.await`, even during [`begin`](Self::begin). It must then roll back or close its
-/// connection, so that no open transaction returns to the pool.
+/// connection, so that no open transaction returns to the pool. Prefer a rollback in a task that keeps the connection
+/// checked out for a limited time, because a statement that is still waiting then counts towards the pool's size.
 pub trait Session: Send + 'static {
     /// The connection type that the guarded function receives.
     type Connection: Send;
@@ -112,8 +113,8 @@ pub trait Session: Send + 'static {
     /// Marks the connection to be closed when the session is dropped, for example because it is unresponsive or its
     /// server has become read-only.
     ///
-    /// The default implementation does nothing, which is enough for a session that closes its connection when dropped
-    /// during a transaction.
+    /// The default implementation does nothing. That is enough only for a session that closes its connection when dropped
+    /// during a transaction, instead of rolling back.
     fn discard(&mut self) {}
 }
 

@@ -1,5 +1,6 @@
 //! `client_connection_check_interval`, on servers that accept it and on those that reject it.
 
+use super::scripted::Scripted;
 use super::*;
 use lock_runtime::LockRequest;
 use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session};
@@ -23,7 +24,6 @@ struct Rules {
     message: &'static str,
     /// Whether the body's script also fails without the setting.
     has_other_cause: bool,
-    delay: Duration,
     rejections: AtomicU32,
 }
 
@@ -64,7 +64,6 @@ impl<S: Session> Session for Rejecting<S> {
         }
 
         rules.rejections.fetch_add(1, SeqCst);
-        tokio::time::sleep(rules.delay).await;
         let Rules { code, message, .. } = **rules;
         let script = format!("BEGIN; DO $$BEGIN RAISE '{message}' USING ERRCODE = '{code}'; END$$");
         self.inner.begin(script.leak()).await
@@ -159,19 +158,20 @@ async fn a_role_that_may_not_set_it_turns_it_off() {
     assert_turned_off_by("42501").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_after_the_deadline_is_retried() {
     lock_tests::require_own_process();
-    let (_postgres, pool) = start().await;
     let ttl = Duration::from_secs(3);
-    let rules = Rules {
-        delay: ttl,
-        ..rejection("42704")
+    let db = Scripted {
+        text: SETTING,
+        code: "42704",
+        delay: ttl + Duration::from_secs(1),
     };
-    let db = rejecting(&pool, rules);
 
     let lock = alone().lock("k").ttl(ttl).redis_is_optional();
-    assert_eq!(interval(lock, &db).await.unwrap(), "0");
+    let call = lock.transaction(db);
+    let ended = call.run(|_, _| Box::pin(async { Err::<(), _>("the body has run") }));
+    assert_eq!(ended.await.unwrap(), Err("the body has run"));
 }
 
 #[tokio::test]

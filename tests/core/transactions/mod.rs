@@ -15,6 +15,7 @@ mod outage;
 mod records;
 mod rule;
 mod runtime_end;
+mod scripted;
 mod support;
 mod sweep;
 mod table;

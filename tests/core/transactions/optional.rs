@@ -1,8 +1,9 @@
 //! With `redis = optional`, the body keeps its settings, and its time is limited.
 
+use super::scripted::Scripted;
 use super::*;
 use lock_runtime::LockRequest;
-use lock_runtime::transaction::{Database, DatabaseError, Dialect, Isolation, Session};
+use lock_runtime::transaction::Isolation;
 use lock_tests::DEADLINE;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -117,55 +118,17 @@ async fn the_body_continues_if_a_rival_takes_its_lock_on_a_majority() {
     assert_eq!(rows(&postgres), "1");
 }
 
-/// A database in which another transaction has locked every row. It needs no server, so time can be paused.
-struct LockedRows;
-
-impl Database for LockedRows {
-    type Session = Self;
-
-    async fn connect(&self) -> Result<Self, DatabaseError> {
-        Ok(Self)
-    }
-}
-
-impl Session for LockedRows {
-    type Connection = Self;
-
-    fn dialect(&self) -> Dialect {
-        Dialect::Postgres
-    }
-
-    fn connection(&mut self) -> &mut Self {
-        self
-    }
-
-    async fn query(&mut self, sql: &str, _: &[&[u8]]) -> Result<Option<Vec<u8>>, DatabaseError> {
-        if sql.contains("INSERT INTO lock_claims_v1") {
-            return Err(DatabaseError::new(Some("55P03"), "lock timeout"));
-        }
-        Ok(None)
-    }
-
-    async fn begin(&mut self, _: &str) -> Result<(), DatabaseError> {
-        Ok(())
-    }
-
-    async fn commit(&mut self) -> Result<(), DatabaseError> {
-        Ok(())
-    }
-
-    async fn rollback(&mut self) -> Result<(), DatabaseError> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn the_lock_and_the_rows_share_one_wait() {
     let locks = alone();
     let holder = locks.lock("account").ttl(TTL);
     let holder = holder.run(|_| tokio::time::sleep(3 * SECOND));
     let call = account(&locks, TTL).wait(4 * SECOND);
-    let call = call.transaction(LockedRows);
+    let call = call.transaction(Scripted {
+        text: "INSERT INTO lock_claims_v1",
+        code: "55P03", // The row is locked.
+        delay: SECOND / 4,
+    });
     let call = call.run(|_, _| Box::pin(async { Ok::<_, ()>(()) }));
 
     let began = tokio::time::Instant::now();
