@@ -45,7 +45,19 @@ async fn a_shorter_catch_up_leaves_an_hourly_job_time_for_the_rollout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_periodic_job_runs_again_at_once() {
-    let runs = roll_out(|lock| lock.every(DAY), ["01 05:00", "01 05:10", "01 12:00"]).await;
-    assert_eq!(runs, ["01 00:00", "01 05:00"]);
+async fn a_periodic_job_runs_again_at_once_and_then_under_both_keys() {
+    let runs = roll_out(|lock| lock.every(DAY), ["01 05:00", "02 01:00", "02 12:00"]).await;
+    assert_eq!(runs, ["01 00:00", "01 05:00", "02 00:00", "02 05:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_old_key_as_an_additional_lock_does_not_help() {
+    let _old = replica("old", NIGHTLY);
+    until("01 03:30").await;
+
+    let locks = pod();
+    let job = NIGHTLY(locks.lock("new"));
+    let ran = job.run(|_| locks.lock("old").run(|_| work()));
+    ran.await.unwrap().unwrap();
+    assert_eq!(begun(), ["01 03:00", "01 03:30"]);
 }

@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use lock_runtime::LockManager;
 use lock_tests::{DEADLINE, Fleet, Mode, eventually};
-use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, OnceLock};
 use std::time::Instant;
 use tokio::net::TcpListener;
@@ -13,13 +13,13 @@ use tokio::time::error::Elapsed;
 
 include!("sync.rs");
 
-/// Longer than the caller's timeout, and well below the HTTP client's.
+/// How long a successful request takes. It exceeds the caller's timeout, and is well below the HTTP client's.
 const RUN: Duration = Duration::from_secs(3);
 
 static VENDOR: OnceLock<String> = OnceLock::new();
-/// When the vendor has started to work on each request.
+/// When each request has reached the vendor.
 static STARTS: Mutex<Vec<Instant>> = Mutex::new(Vec::new());
-static SUCCESSES: AtomicU32 = AtomicU32::new(0);
+static SUCCESSES: AtomicUsize = AtomicUsize::new(0);
 
 fn sync_url(account: u64) -> String {
     format!("http://{}/{account}", VENDOR.get().unwrap())
@@ -36,17 +36,13 @@ async fn record_success(_account: u64) -> anyhow::Result<()> {
 enum First {
     Succeeds,
     GetsEarly504,
-    /// A gateway passes it on just before the HTTP client's timeout, and never responds.
+    /// A gateway passes it on at the moment of the HTTP client's timeout, and never responds.
     Hangs,
 }
 
 async fn respond(first: First) -> StatusCode {
     let is_first = starts().is_empty();
-    let delay = match first {
-        First::Hangs if is_first => HTTP_TIMEOUT.mul_f32(0.9),
-        _ => Duration::ZERO,
-    };
-    STARTS.lock().unwrap().push(Instant::now() + delay);
+    STARTS.lock().unwrap().push(Instant::now());
 
     match first {
         _ if !is_first => {}
@@ -70,7 +66,7 @@ async fn serve(app: axum::Router) -> String {
 
 async fn call(locks: LockManager) -> anyhow::Result<()> {
     let http = Client::builder().no_proxy().build()?;
-    locks.scope(handle_sync(http, 7)).await
+    locks.scope(sync_with_timeout(http, 7)).await
 }
 
 /// On a busy machine, a call can time out before it has its lock.
@@ -88,12 +84,14 @@ struct World {
     fleet: Fleet,
     first: LockManager,
     second: LockManager,
+    first_request: First,
+    began: Instant,
 }
 
 impl World {
-    async fn start(first: First) -> Self {
+    async fn start(first_request: First) -> Self {
         lock_tests::require_own_process();
-        let vendor = axum::Router::new().route("/7", post(move || respond(first)));
+        let vendor = axum::Router::new().route("/7", post(move || respond(first_request)));
         VENDOR.set(serve(vendor).await).unwrap();
 
         let fleet = Fleet::start(1).behind_proxies();
@@ -105,6 +103,8 @@ impl World {
             fleet,
             first,
             second,
+            first_request,
+            began: Instant::now(),
         }
     }
 
@@ -122,7 +122,12 @@ impl World {
             assert!(Instant::now() < deadline, "{error}");
         }
         let starts = starts();
-        assert!(starts[1] >= starts[0] + RUN, "the two have overlapped");
+        let first_ends = match self.first_request {
+            First::Succeeds => starts[0] + RUN,
+            First::GetsEarly504 => starts[0] + LONGEST_RUN,
+            First::Hangs => self.began + HTTP_TIMEOUT + LONGEST_RUN,
+        };
+        assert!(starts[1] >= first_ends, "the two have overlapped");
     }
 }
 
@@ -139,7 +144,7 @@ async fn after_the_callers_timeout_the_body_records_a_late_success() {
     assert!(error.is::<Elapsed>(), "{error}");
 
     world.assert_retry_does_not_overlap().await;
-    assert!(SUCCESSES.load(SeqCst) >= 2);
+    assert_eq!(SUCCESSES.load(SeqCst), starts().len());
 }
 
 #[tokio::test]
@@ -161,7 +166,9 @@ async fn after_the_http_timeout_the_lock_outlasts_the_vendors_work() {
 async fn after_a_disconnect_the_body_finishes() {
     let world = World::start(First::Succeeds).await;
     let locks = world.first.clone();
-    let handler = move || async move { drop(call_until_it_starts(locks).await) };
+    // Without the caller's timeout, only the disconnect can drop the call.
+    let http = Client::builder().no_proxy().build().unwrap();
+    let handler = move || async move { drop(locks.scope(sync_account(http, 7)).await) };
     let service = serve(axum::Router::new().route("/", post(handler))).await;
 
     let client = lock_tests::http::send(&service, "POST /", "").await;
@@ -169,11 +176,11 @@ async fn after_a_disconnect_the_body_finishes() {
     drop(client);
 
     world.assert_retry_does_not_overlap().await;
-    assert!(SUCCESSES.load(SeqCst) >= 2);
+    assert_eq!(SUCCESSES.load(SeqCst), starts().len());
 }
 
 #[tokio::test]
-async fn the_default_grace_period_covers_the_longest_body() {
+async fn a_grace_period_of_20_seconds_covers_the_longest_body() {
     let world = World::start(First::Hangs).await;
     world.begin().await;
 
@@ -185,7 +192,7 @@ async fn the_default_grace_period_covers_the_longest_body() {
 /// To Redis, this looks like a crash: the lock is neither renewed nor released.
 #[tokio::test]
 async fn the_ttl_covers_a_replica_that_is_cut_off() {
-    let world = World::start(First::Succeeds).await;
+    let world = World::start(First::Hangs).await;
     world.begin().await;
     world.fleet.proxies()[0].set(Mode::Refuse);
     world.assert_retry_does_not_overlap().await;
@@ -202,5 +209,8 @@ async fn a_call_that_times_out_behind_the_lock_or_in_an_outage_never_starts() {
     call(world.first.clone()).await.unwrap_err();
     world.fleet.proxies()[0].set(Mode::Pass);
 
-    lock_tests::stays(RUN / 3, "no request is sent", || starts().is_empty()).await;
+    // This call queues behind any that is left.
+    let next = world.first.lock("vendor:7").wait(2 * DEADLINE);
+    next.run(|_| async {}).await.unwrap();
+    assert_eq!(starts().len(), 0);
 }

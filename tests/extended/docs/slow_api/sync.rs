@@ -10,9 +10,9 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[distributed_lock(
     key = "vendor:{account}",
-    ttl = "10s",      // twice the longest run, which covers a crash
-    wait = "30s",
-    max_hold = "15s", // above the sum of both constants, like the grace period of 20 s
+    ttl = "12s",
+    wait = forever, // the caller's timeout limits it
+    max_hold = "15s",
     on_cancel = finish,
 )]
 async fn sync_account(http: Client, account: u64) -> anyhow::Result<()> {
@@ -27,6 +27,6 @@ async fn sync_account(http: Client, account: u64) -> anyhow::Result<()> {
     record_success(account).await
 }
 
-async fn handle_sync(http: Client, account: u64) -> anyhow::Result<()> {
+async fn sync_with_timeout(http: Client, account: u64) -> anyhow::Result<()> {
     timeout(Duration::from_secs(2), sync_account(http, account)).await?
 }
