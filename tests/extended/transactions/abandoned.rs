@@ -1,4 +1,4 @@
-//! The statement of a cancelled call ends with its connection, although the lock that it waits for is still held.
+//! A statement that waits for a lock ends with its connection or, on an older server, with the advised timeouts.
 
 use super::*;
 use lock_runtime::distributed_lock;
@@ -49,4 +49,36 @@ async fn behind_a_locked_table() {
 #[tokio::test]
 async fn behind_a_locked_row_and_pgbouncer() {
     assert_statements_end("SELECT FROM ledger FOR UPDATE", true).await;
+}
+
+/// These timeouts must end each wait before the library closes its connection, which an older server would not notice.
+#[tokio::test]
+async fn the_printed_timeouts_end_a_waiting_statement_and_a_waiting_commit() {
+    let page = include_str!("../../../docs/reference/transactions.md");
+    let (_, section) = page.split_once("### On older servers").unwrap();
+    let (_, rest) = section.split_once("```sql\n").unwrap();
+    let (advice, _) = rest.split_once("```").unwrap();
+    let (postgres, other) = start().await;
+    postgres.query("CREATE ROLE shop LOGIN SUPERUSER");
+    postgres.query(advice);
+    let db = connect(&postgres.url().replace("tests@", "shop@"), 2).await;
+    let longest = "SELECT max(setting::int) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout')";
+    let millis: i32 = sqlx::query_scalar(longest).fetch_one(&db).await.unwrap();
+    assert!(millis < 10_000, "{millis} ms");
+    let _gate = hold_commits(&postgres, &other).await;
+
+    let call = |key, sql: &'static str| {
+        let lock = alone().lock(key).ttl(TTL).redis_is_optional();
+        let call = lock.transaction(&db);
+        call.run(move |tx, _| Box::pin(sqlx::query(sql).execute(tx)))
+    };
+    let statement = call("statement", "SELECT pg_advisory_xact_lock(1)");
+    let commit = call("commit", "INSERT INTO ledger DEFAULT VALUES");
+    let (statement, commit) = tokio::join!(statement, commit);
+
+    let error = statement.unwrap().unwrap_err();
+    assert!(error.to_string().contains("timeout"), "{error}");
+    let error = commit.unwrap_err();
+    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
+    assert_eq!(postgres.query(WAITING), "0");
 }
