@@ -32,7 +32,7 @@ spec:
               type: RuntimeDefault
           initContainers:
             - name: lockctl
-              image: lockctl:0.1.16
+              image: lockctl:0.1.17
               command: ["cp", "/usr/local/bin/lockctl", "/lock-tools/"]
               resources:
                 requests: {cpu: 10m, memory: 32Mi}
