@@ -122,6 +122,7 @@ const FIX_SET_CONFIG: &str =
     "run `GRANT EXECUTE ON FUNCTION set_config(text, text, boolean)` for this user";
 const FIX_READ_ONLY: &str = "connect to the primary, with a user that may write";
 const FIX_UNKNOWN: &str = "look in the database before you repeat the work; a retry is safe if the function with `transaction` has `once_per` or `remember`";
+const FIX_DEFERRED: &str = "if deferred constraints or triggers make the commit this slow, end the function's body with `SET CONSTRAINTS ALL IMMEDIATE`";
 pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`, its role or a setting of a row-level policy, restore that before it returns";
 const FIX_TABLE: &str = "call `transaction::create_table` at startup, or copy `migrations/lock_claims_v1.sql` of `lock-runtime` into your migrations";
 const FIX_GRANT: &str =
@@ -129,6 +130,13 @@ const FIX_GRANT: &str =
 const FIX_POOLER: &str = "a pooler must support prepared statements, so set `max_prepared_statements` in PgBouncer 1.21 or later, or connect past it";
 const IGNORED_FAILURE: &str =
     "the function has ignored a failed statement; return its error, or run it in a savepoint";
+
+/// The error for a body whose commit has timed out in PostgreSQL. The general advice comes first, because a stalled
+/// network or standby looks the same as a slow trigger, and may have committed.
+pub(super) fn slow_commit_error(key: LockKey, error: &DatabaseError) -> LockError {
+    let reason = format!("{error}; {FIX_UNKNOWN}; {FIX_DEFERRED}").into();
+    LockError::CommitUnknown { key, reason }
+}
 
 pub(super) fn missing_policy_error(key: LockKey, error: &DatabaseError) -> LockError {
     let fix = "the table has row-level security, so run `CREATE POLICY service ON lock_claims_v1 TO <user> USING (true)`";

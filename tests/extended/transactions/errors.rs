@@ -165,19 +165,6 @@ async fn a_missing_prepared_statement_names_the_pooler() {
 }
 
 #[tokio::test]
-async fn a_slow_commit_names_its_limit() {
-    #[distributed_lock(key = "account", ttl = "8s", database = db, transaction = tx)]
-    async fn deposit(db: &PgPool) -> Result<i64, Error> {
-        book(tx, "account", "").await
-    }
-    let (postgres, db) = start().await;
-    let _gate = hold_commits(&postgres, &db).await;
-    let error = lock_error(alone().scope(deposit(&db)).await);
-    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
-    assert!(error.to_string().contains("one `ttl`"), "{error}");
-}
-
-#[tokio::test]
 async fn a_transaction_with_its_own_receipt_does_not_warn_inside_a_job() {
     #[distributed_lock(key = "tenant", ttl = "30s", tick = night, database = db, transaction = tx)]
     async fn invoice(db: &PgPool, night: u32) -> Result<(), Error> {

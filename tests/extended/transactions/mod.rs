@@ -12,6 +12,7 @@ mod other_driver;
 mod pool;
 mod repeat;
 mod shapes;
+mod slow_commit;
 mod stalled;
 mod storm;
 #[path = "../../core/transactions/support.rs"]

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use super::{decline, early_end, standby};
 use crate::database::claimed_rows::{ClaimError, Rows};
-use crate::database::failure::{Cause, FIX_SETTINGS, Step, refused, to_lock_error};
+use crate::database::failure::{
+    Cause, FIX_SETTINGS, Step, refused, slow_commit_error, to_lock_error,
+};
 use crate::database::limits::{Limits, discard_on_timeout};
-use crate::database::{DatabaseError, Session, receipt};
+use crate::database::{DatabaseError, Dialect, Session, receipt};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, Loss};
@@ -83,11 +85,17 @@ async fn send_commit(
     limits: Limits<'_>,
 ) -> Result<(), LockError> {
     let committed = limits.with_timeout(standby::commit(session)).await;
+    let may_be_slow_trigger = committed.is_err() && session.dialect() == Dialect::Postgres;
     let Err(error) = discard_on_timeout(committed, session) else {
         return Ok(());
     };
 
-    let error = to_lock_error(lease.options.first_key(), Step::Commit, &error);
+    let key = lease.options.first_key();
+    if may_be_slow_trigger {
+        return Err(slow_commit_error(key, &error));
+    }
+
+    let error = to_lock_error(key, Step::Commit, &error);
     if may_leave_transaction_open(&error) {
         // Skip the check for an early end, because PostgreSQL ends the transaction when it rejects a commit. SQLite
         // keeps it open, so the rollback is still needed.
