@@ -92,7 +92,12 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        Err(Error::custom("this deserializer has no data"))
+        // Users see this only in the panic of a deserializer that unwraps it. Catching that panic could hide a `Result`,
+        // and so commit a decline.
+        Err(Error::custom(
+            "`once_per` is inspecting the result's type, so there is no data to read; \
+             a custom deserializer must return this error instead of unwrapping it",
+        ))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(

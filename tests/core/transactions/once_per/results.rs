@@ -3,9 +3,12 @@
 use super::*;
 use crate::transactions::faulty::Faulty;
 use axum::Json;
-use serde::Deserialize;
+use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use std::fmt::Debug;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 async fn ledger() -> SqlitePool {
@@ -123,6 +126,75 @@ async fn a_newtype_around_a_result_declines() {
     assert_outcome(Newtype(Reply::Err(2)), 1, declined).await;
     let nested = Newtype(Ok::<_, u8>(inner));
     assert_outcome(nested, 1, r#"{"Ok":{"Ok":{"Err":2}}}"#).await;
+}
+
+#[tokio::test]
+async fn a_refusal_commits_if_its_deserializer_does_not_ask_for_the_result_first() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Reply(#[serde(deserialize_with = "through_value")] Result<u8, u8>);
+
+    fn through_value<'de, D: Deserializer<'de>>(data: D) -> Result<Result<u8, u8>, D::Error> {
+        serde_json::from_value(Value::deserialize(data)?).map_err(serde::de::Error::custom)
+    }
+
+    assert_outcome(Reply(Err(2)), 1, r#"{"Ok":{"Err":2}}"#).await;
+}
+
+#[tokio::test]
+async fn a_deserializer_that_unwraps_panics_with_advice_before_the_body_runs() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Id(#[serde(deserialize_with = "unwrapping")] String);
+
+    #[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
+    fn unwrapping<'de, D: Deserializer<'de>>(data: D) -> Result<String, D::Error> {
+        Ok(String::deserialize(data).unwrap())
+    }
+
+    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    async fn owning(db: SqlitePool, id: u8) -> Result<Id, Error> {
+        panic!("the body ran")
+    }
+
+    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    async fn borrowing(db: &SqlitePool, id: u8) -> Result<Id, Error> {
+        panic!("the body ran")
+    }
+
+    let db = sqlite().await;
+    for call in [owning(db.clone(), 1).boxed(), borrowing(&db, 1).boxed()] {
+        let ended = AssertUnwindSafe(alone().scope(call)).catch_unwind().await;
+        let message = ended.unwrap_err().downcast::<String>().unwrap();
+        for part in [
+            "`once_per` is inspecting the result's type",
+            "must return this error instead of unwrapping it",
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
+    }
+    assert_eq!(records(&db).await, []);
+}
+
+/// The reference warns of each of these outcomes.
+#[tokio::test]
+async fn a_decline_is_unreadable_or_misread_after_its_newtype_is_added_or_removed() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Reply(Result<Value, u8>);
+
+    let (db, locks) = (ledger().await, alone());
+    let assert_unreadable = |error| assert!(matches!(error, LockError::Unreadable { .. }));
+    let bare = Err::<Value, u8>(2);
+
+    let first = locks.scope(generic(&db, 1, bare.clone())).await;
+    assert_eq!(first.unwrap(), bare);
+    let added = locks.scope(generic(&db, 1, Reply(bare.clone()))).await;
+    assert_unreadable(lock_error(added));
+
+    let first = locks.scope(generic(&db, 2, Reply(bare.clone()))).await;
+    assert_eq!(first.unwrap().0, bare);
+    let removed = locks.scope(generic(&db, 2, Err::<u8, u8>(2))).await;
+    assert_unreadable(lock_error(removed));
+    let lenient = locks.scope(generic(&db, 2, bare)).await;
+    assert_eq!(lenient.unwrap(), Ok(serde_json::json!({"Err": 2})));
 }
 
 #[tokio::test]
