@@ -84,7 +84,7 @@ fn turn_off(error: &DatabaseError) {
     if !IS_OFF.swap(true, Ordering::Relaxed) {
         tracing::warn!(
             %error,
-            "the database rejects client_connection_check_interval, so cancelled calls can use up its connections while a table or row is locked; set statement_timeout below 10 s"
+            "the database rejects client_connection_check_interval, so cancelled calls can use up its connections while a table or row is locked; set statement_timeout below 10 s, and lock_timeout too"
         );
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 const SETTING: &str = "client_connection_check_interval";
-const ADVICE: &str = "set statement_timeout below 10 s";
+const ADVICE: &str = "set statement_timeout below 10 s, and lock_timeout too";
 
 /// Wraps a pool or its session. The server raises an error in place of the setting.
 #[derive(Clone)]

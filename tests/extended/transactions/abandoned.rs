@@ -51,17 +51,25 @@ async fn behind_a_locked_row_and_pgbouncer() {
     assert_statements_end("SELECT FROM ledger FOR UPDATE", true).await;
 }
 
+/// Connects as a role with the printed timeouts. Also returns the text that follows them in their section.
+async fn with_printed_timeouts(postgres: &Postgres) -> (PgPool, &'static str) {
+    let page = include_str!("../../../docs/reference/transactions.md");
+    let (_, section) = page.split_once("### On older servers").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let (_, rest) = section.split_once("```sql\n").unwrap();
+    let (advice, rest) = rest.split_once("```").unwrap();
+
+    postgres.query("CREATE ROLE shop LOGIN SUPERUSER");
+    postgres.query(advice);
+    let url = postgres.url().replace("tests@", "shop@");
+    (connect(&url, 2).await, rest)
+}
+
 /// These timeouts must end each wait before the library closes its connection, which an older server would not notice.
 #[tokio::test]
 async fn the_printed_timeouts_end_a_waiting_statement_and_a_waiting_commit() {
-    let page = include_str!("../../../docs/reference/transactions.md");
-    let (_, section) = page.split_once("### On older servers").unwrap();
-    let (_, rest) = section.split_once("```sql\n").unwrap();
-    let (advice, _) = rest.split_once("```").unwrap();
     let (postgres, other) = start().await;
-    postgres.query("CREATE ROLE shop LOGIN SUPERUSER");
-    postgres.query(advice);
-    let db = connect(&postgres.url().replace("tests@", "shop@"), 2).await;
+    let (db, _) = with_printed_timeouts(&postgres).await;
     let longest = "SELECT max(setting::int) FROM pg_settings WHERE name IN ('statement_timeout', 'lock_timeout')";
     let millis: i32 = sqlx::query_scalar(longest).fetch_one(&db).await.unwrap();
     assert!(millis < 10_000, "{millis} ms");
@@ -81,4 +89,38 @@ async fn the_printed_timeouts_end_a_waiting_statement_and_a_waiting_commit() {
     let error = commit.unwrap_err();
     assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
     assert_eq!(postgres.query(WAITING), "0");
+}
+
+#[tokio::test]
+async fn the_printed_timeouts_of_a_long_job_let_it_wait_for_a_row() {
+    #[distributed_lock(key = "job", ttl = "30s", tick = HOUR.as_secs(), max_hold = "30m", database = db, transaction = tx)]
+    async fn job(db: &PgPool, advice: &str) -> Result<Option<i32>, Error> {
+        for setting in advice.split('`').filter(|it| it.starts_with("SET LOCAL")) {
+            sqlx::query(setting).execute(&mut *tx).await?;
+        }
+        let update = sqlx::query("UPDATE ledger SET payment = 'paid'");
+        update.execute(&mut *tx).await?;
+
+        let limit = "SELECT setting::int FROM pg_settings WHERE name = 'lock_timeout'";
+        Ok(sqlx::query_scalar(limit).fetch_optional(tx).await?)
+    }
+
+    let (postgres, other) = start().await;
+    let (db, advice) = with_printed_timeouts(&postgres).await;
+    postgres.query("INSERT INTO ledger DEFAULT VALUES");
+    let mut holder = other.begin().await.unwrap();
+    let lock_row = sqlx::query("SELECT FROM ledger FOR UPDATE");
+    lock_row.execute(&mut *holder).await.unwrap();
+
+    let mut call = std::pin::pin!(alone().scope(job(&db, advice)));
+    let has_waited = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query_start < now() - interval '10s'";
+    tokio::select! {
+        ended = &mut call => panic!("{ended:?}"),
+        () = eventually(3 * DEADLINE, "it has waited", || postgres.query(has_waited) == "1") => {}
+    }
+    holder.rollback().await.unwrap();
+
+    let millis = call.await.unwrap().expect("the job runs");
+    assert!((1..30 * 60_000).contains(&millis), "{millis} ms");
+    assert_eq!(postgres.query("SELECT payment FROM ledger"), "paid");
 }
