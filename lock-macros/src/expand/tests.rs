@@ -203,6 +203,16 @@ fn a_lease_must_not_hide_a_parameter() {
     assert!(!expanded.contains("compile_error"), "{expanded}");
 }
 
+/// `once_per` stops a body that borrows if its caller is dropped. That must not override a request to finish.
+#[test]
+fn a_method_that_borrows_cannot_finish_on_cancel() {
+    let arguments = tokens("key = K, ttl = TTL, on_cancel = finish");
+    let item = tokens("async fn f(&self) -> Result<(), E> { self.work().await }");
+    let expanded = attribute(&arguments, &item).to_string();
+    assert!(expanded.contains("compile_error"), "{expanded}");
+    assert!(expanded.contains("it cannot borrow `self`"), "{expanded}");
+}
+
 #[test]
 fn after_an_error_the_body_remains() {
     let arguments = tokens("ttl = 8");

@@ -2,9 +2,10 @@
 
 use super::scripted::Scripted;
 use super::*;
-use lock_runtime::LockRequest;
 use lock_runtime::transaction::Isolation;
+use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::DEADLINE;
+use metrics_exporter_prometheus::PrometheusBuilder;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -136,4 +137,35 @@ async fn the_lock_and_the_rows_share_one_wait() {
 
     assert!(ended.unwrap_err().is_busy());
     assert_eq!(began.elapsed().as_secs(), 4);
+}
+
+/// `LockHoldNearTtl` reads the ratio. Only with `redis = unused` is there no lock that could expire.
+#[tokio::test]
+async fn the_hold_ratio_is_recorded_unless_redis_is_unused() {
+    macro_rules! pay {
+        ($db:expr, $redis:ident, $name:literal) => {{
+            #[distributed_lock(once_per = "pay:{id}", ttl = "30s", redis = $redis, name = $name, database = db, transaction = _tx)]
+            async fn pay(db: &sqlx::SqlitePool, id: &str) -> Result<(), Error> {
+                Ok(())
+            }
+            pay($db, $name)
+        }};
+    }
+
+    lock_tests::require_own_process();
+    let metrics = PrometheusBuilder::new().install_recorder().unwrap();
+    let (db, locks) = (sqlite().await, alone());
+    locks.scope(pay!(&db, required, "required")).await.unwrap();
+    locks.scope(pay!(&db, optional, "optional")).await.unwrap();
+    locks.scope(pay!(&db, unused, "unused")).await.unwrap();
+    locks.shutdown(DEADLINE).await;
+    lock_runtime::__private::flush_logs(DEADLINE);
+
+    let page = metrics.render();
+    let has_sample =
+        |metric, name| page.contains(&format!("{metric}_count{{name=\"{name}\"}} 1\n"));
+    for (name, has_ratio) in [("required", true), ("optional", true), ("unused", false)] {
+        assert!(has_sample("lock_hold_seconds", name), "{name}: {page}");
+        assert_eq!(has_sample("lock_hold_ratio", name), has_ratio, "{name}");
+    }
 }

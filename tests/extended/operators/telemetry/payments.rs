@@ -1,6 +1,6 @@
 //! Causes each outcome of `remember` and of a dropped caller, and checks that it is counted once.
 
-use super::metrics_recorder::{counter, samples};
+use super::metrics_recorder::counter;
 use super::scenario::SECRET;
 use lock_runtime::{LockManager, LockRequest, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, eventually};
@@ -149,9 +149,4 @@ async fn redis_unused() {
         eventually(DEADLINE, metric, is_counted).await;
     }
     assert_eq!(counter("lock_calls_without_redis_total", &[name]), None);
-
-    // `LockHoldNearTtl` reads the ratio, and this call has no lock that could expire.
-    lock_runtime::__private::flush_logs(DEADLINE);
-    assert_eq!(samples("lock_hold_seconds", &[name]).len(), 1);
-    assert_eq!(samples("lock_hold_ratio", &[name]).len(), 0);
 }
