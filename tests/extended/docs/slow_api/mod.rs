@@ -1,8 +1,10 @@
 //! The slow API of `docs/guide/locks.md`, with two managers on real Redis. Only the two functions at the end of its code
 //! are replaced.
 
+use axum::body::Body;
 use axum::http::StatusCode;
 use axum::routing::post;
+use futures_util::{StreamExt, stream};
 use lock_runtime::LockManager;
 use lock_tests::{DEADLINE, Fleet, Mode, eventually};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -38,19 +40,40 @@ enum First {
     GetsEarly504,
     /// A gateway passes it on at the moment of the HTTP client's timeout, and never responds.
     Hangs,
+    /// It gets 200 at once, and its response body ends with the work.
+    BodyEndsLate,
+    /// It gets 200 at once, and then its connection breaks.
+    BodyBreaksOff,
+    /// It gets 200 at once, and its response body never ends.
+    BodyHangs,
 }
 
-async fn respond(first: First) -> StatusCode {
+/// A response body that begins at once, and ends after `delay`.
+fn slow_body(delay: Duration, end: std::io::Result<&'static str>) -> Body {
+    let end = async move {
+        sleep(delay).await;
+        end
+    };
+    Body::from_stream(stream::iter([Ok("working")]).chain(stream::once(end)))
+}
+
+async fn respond(first: First) -> Result<Body, StatusCode> {
     let is_first = starts().is_empty();
     STARTS.lock().unwrap().push(Instant::now());
 
     match first {
         _ if !is_first => {}
         First::Succeeds => sleep(RUN).await,
-        First::GetsEarly504 => return StatusCode::GATEWAY_TIMEOUT,
+        First::GetsEarly504 => return Err(StatusCode::GATEWAY_TIMEOUT),
         First::Hangs => std::future::pending().await,
+        First::BodyEndsLate => return Ok(slow_body(RUN, Ok("done"))),
+        First::BodyBreaksOff => {
+            let reset = std::io::ErrorKind::ConnectionReset.into();
+            return Ok(slow_body(RUN / 10, Err(reset)));
+        }
+        First::BodyHangs => return Ok(slow_body(Duration::MAX, Ok("done"))),
     }
-    StatusCode::OK
+    Ok(Body::empty())
 }
 
 fn starts() -> Vec<Instant> {
@@ -123,9 +146,9 @@ impl World {
         }
         let starts = starts();
         let first_ends = match self.first_request {
-            First::Succeeds => starts[0] + RUN,
-            First::GetsEarly504 => starts[0] + LONGEST_RUN,
-            First::Hangs => self.began + HTTP_TIMEOUT + LONGEST_RUN,
+            First::Succeeds | First::BodyEndsLate => starts[0] + RUN,
+            First::GetsEarly504 | First::BodyBreaksOff => starts[0] + LONGEST_RUN,
+            First::Hangs | First::BodyHangs => self.began + HTTP_TIMEOUT + LONGEST_RUN,
         };
         assert!(starts[1] >= first_ends, "the two have overlapped");
     }
@@ -159,6 +182,34 @@ async fn after_the_http_timeout_the_lock_outlasts_the_vendors_work() {
     let world = World::start(First::Hangs).await;
     world.begin().await;
     world.assert_retry_does_not_overlap().await;
+    assert_eq!(world.first.stats().lost, 0, "max_hold covers both waits");
+}
+
+#[tokio::test]
+async fn after_an_early_200_the_lock_is_held_until_the_response_has_ended() {
+    let world = World::start(First::BodyEndsLate).await;
+    world.begin().await;
+
+    world.assert_retry_does_not_overlap().await;
+    assert_eq!(SUCCESSES.load(SeqCst), starts().len());
+}
+
+#[tokio::test]
+async fn a_response_that_breaks_off_keeps_the_lock_and_is_no_success() {
+    let world = World::start(First::BodyBreaksOff).await;
+    world.begin().await;
+
+    world.assert_retry_does_not_overlap().await;
+    assert_eq!(SUCCESSES.load(SeqCst), starts().len() - 1);
+}
+
+#[tokio::test]
+async fn the_http_timeout_covers_a_response_that_never_ends() {
+    let world = World::start(First::BodyHangs).await;
+    world.begin().await;
+
+    world.assert_retry_does_not_overlap().await;
+    assert_eq!(SUCCESSES.load(SeqCst), starts().len() - 1);
     assert_eq!(world.first.stats().lost, 0, "max_hold covers both waits");
 }
 
