@@ -8,7 +8,6 @@ mod extension;
 mod handler;
 mod long_form;
 mod once;
-mod own_table;
 mod refusal;
 mod relay;
 mod restore;
