@@ -209,3 +209,29 @@ async fn a_disconnect_does_not_stop_a_commit_that_has_begun() {
     assert_eq!((report.stopped, &*rows(&postgres)), (0, "1"));
     assert_eq!(alone().scope(pay(&db, 1)).await.unwrap(), 0);
 }
+
+/// `docs/operations/rollouts.md` allows this change.
+#[tokio::test]
+async fn a_retry_gets_its_result_after_the_pool_has_moved_into_self() {
+    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = _tx)]
+    async fn pay(db: SqlitePool, id: u8, cents: u32) -> Result<String, Error> {
+        Ok("function".into())
+    }
+
+    struct Wallet(SqlitePool);
+
+    impl Wallet {
+        #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.0, transaction = _tx)]
+        async fn pay(&self, id: u8, cents: u32) -> Result<String, Error> {
+            Ok("method".into())
+        }
+    }
+
+    let (db, locks) = (sqlite().await, alone());
+    let wallet = Wallet(db.clone());
+    let old = async |id| locks.scope(pay(db.clone(), id, 50)).await.unwrap();
+    let new = async |id| locks.scope(wallet.pay(id, 50)).await.unwrap();
+
+    assert_eq!([old(1).await, new(1).await], ["function"; 2]);
+    assert_eq!([new(2).await, old(2).await], ["method"; 2]);
+}
