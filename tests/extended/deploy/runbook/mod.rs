@@ -7,6 +7,7 @@ mod data_loss;
 mod fencing;
 mod manual_deletion;
 mod max_ttl;
+mod moving;
 mod one_to_three;
 mod operator;
 mod page;
