@@ -15,13 +15,14 @@ fn schedule() -> String {
     format!("0 {hour} * * *")
 }
 
-/// Calls a nightly and a weekly job, and returns whether each of them ran.
-async fn runs(locks: &LockManager, schedule: &str) -> [bool; 2] {
+/// Calls a job with each kind of schedule, and returns whether each of them ran.
+async fn runs(locks: &LockManager, schedule: &str) -> [bool; 3] {
     let lock = |key| locks.lock(key).ttl(TTL).wait(DEADLINE);
     let nightly = lock("nightly").cron(schedule);
     let ended = [
         nightly.catch_up(DAY).run(|_| async {}).await,
         lock("weekly").every(7 * DAY).run(|_| async {}).await,
+        lock("batch").tick(7).run(|_| async {}).await,
     ];
     ended.map(|ended| match ended {
         Ok(()) => true,
@@ -37,8 +38,9 @@ async fn empty_nodes_repeat_each_job_unless_its_run_is_recorded() {
         let fleet = Fleet::start(nodes);
         let nightly = ["nightly", "--cron", &schedule, "--catch-up", "25h"];
         let weekly = ["weekly", "--every", "7d"];
+        let batch = ["batch", "--tick", "7"];
         let jobs: &[&[&str]] = if is_recorded {
-            &[&nightly, &weekly]
+            &[&nightly, &weekly, &batch]
         } else {
             &[]
         };
@@ -55,7 +57,7 @@ async fn empty_nodes_repeat_each_job_unless_its_run_is_recorded() {
         }
 
         let locks = fleet.patient_manager().await;
-        assert_eq!(runs(&locks, &schedule).await, [!is_recorded; 2], "{nodes}");
+        assert_eq!(runs(&locks, &schedule).await, [!is_recorded; 3], "{nodes}");
     }
 }
 
@@ -64,7 +66,7 @@ async fn a_copy_of_each_of_three_nodes_keeps_the_last_runs() {
     let (old, schedule) = (Fleet::start(3), schedule());
     old.bootstrap().await;
     let before = start(process_with_max_ttl(old.servers(), TTL)).await;
-    assert_eq!(runs(&before, &schedule).await, [true; 2]);
+    assert_eq!(runs(&before, &schedule).await, [true; 3]);
     before.shutdown(DEADLINE).await;
 
     let copy_of = |node| RedisServer::options().replica_of(node).start();
@@ -80,5 +82,5 @@ async fn a_copy_of_each_of_three_nodes_keeps_the_last_runs() {
     old.servers().iter().for_each(RedisServer::kill);
 
     let after = start(process_with_max_ttl(&copies, TTL)).await;
-    assert_eq!(runs(&after, &schedule).await, [false; 2]);
+    assert_eq!(runs(&after, &schedule).await, [false; 3]);
 }
