@@ -9,7 +9,8 @@ const CHECK_FIRST: &str = "no answer in 10s (the limit is one `ttl`, and at leas
     a retry is safe if the function with `transaction` has `once_per` or `remember`";
 const REMEDY: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 
-#[distributed_lock(key = "import", ttl = "10s", tick = HOUR.as_secs(), database = db, transaction = tx)]
+/// Its `ttl` is below the minimum timeout of a commit.
+#[distributed_lock(key = "import", ttl = "8s", tick = HOUR.as_secs(), database = db, transaction = tx)]
 async fn import(db: &PgPool, last_statement: &str) -> Result<(), Error> {
     book(tx, "account", "").await?;
     sqlx::query(last_statement).execute(tx).await?;
