@@ -50,6 +50,18 @@ async fn start_with(fleet: &Fleet, nodes: &[usize]) -> LockManager {
     start(process(nodes.iter().map(|&node| &fleet.servers()[node]))).await
 }
 
+/// Waits until each Redis replica has its primary's data, and then makes it independent.
+async fn finish_copying(copies: &[RedisServer]) {
+    for copy in copies {
+        eventually(2 * DEADLINE, "the copy is complete", || {
+            let info: String = copy.command(&["INFO", "replication"]);
+            info.contains("master_link_status:up")
+        })
+        .await;
+        copy.command::<()>(&["REPLICAOF", "NO", "ONE"]);
+    }
+}
+
 /// Lets another client hold the lock on these nodes. So the next caller does not get it there.
 fn occupy<'a>(servers: impl IntoIterator<Item = &'a RedisServer>, key: &str) {
     for server in servers {

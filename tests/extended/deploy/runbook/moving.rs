@@ -1,9 +1,9 @@
 //! "Take everything down": after a move to new nodes, a job runs again unless its last run is copied or recorded.
 
-use super::{process_with_max_ttl, start};
+use super::{finish_copying, process_with_max_ttl, start};
 use lock_runtime::LockManager;
 use lock_tests::processes::lockctl;
-use lock_tests::{DEADLINE, Fleet, RedisServer, eventually};
+use lock_tests::{DEADLINE, Fleet, RedisServer};
 use std::time::{Duration, UNIX_EPOCH};
 
 const TTL: Duration = Duration::from_secs(6);
@@ -71,14 +71,7 @@ async fn a_copy_of_each_of_three_nodes_keeps_the_last_runs() {
 
     let copy_of = |node| RedisServer::options().replica_of(node).start();
     let copies: Vec<_> = old.servers().iter().map(copy_of).collect();
-    for copy in &copies {
-        eventually(2 * DEADLINE, "the copy is complete", || {
-            let info: String = copy.command(&["INFO", "replication"]);
-            info.contains("master_link_status:up")
-        })
-        .await;
-        copy.command::<()>(&["REPLICAOF", "NO", "ONE"]);
-    }
+    finish_copying(&copies).await;
     old.servers().iter().for_each(RedisServer::kill);
 
     let after = start(process_with_max_ttl(&copies, TTL)).await;

@@ -1,8 +1,8 @@
 //! The two ways from one node to three keep the last run of a job and a stored result.
 
-use super::{process_with_max_ttl, start, start_with};
+use super::{finish_copying, process_with_max_ttl, start, start_with};
 use lock_runtime::{LockError, LockManager};
-use lock_tests::{DEADLINE, Fleet, RedisServer, eventually};
+use lock_tests::{DEADLINE, Fleet, RedisServer};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(6);
@@ -47,14 +47,7 @@ async fn copies_of_the_first_node_keep_what_it_has_stored() {
     one.shutdown(DEADLINE).await;
 
     let copies = [(); 2].map(|()| RedisServer::options().replica_of(&first).start());
-    for copy in &copies {
-        eventually(2 * DEADLINE, "the copy is complete", || {
-            let info: String = copy.command(&["INFO", "replication"]);
-            info.contains("master_link_status:up")
-        })
-        .await;
-        copy.command::<()>(&["REPLICAOF", "NO", "ONE"]);
-    }
+    finish_copying(&copies).await;
     first.kill();
     let three = start(process_with_max_ttl(
         [&first].into_iter().chain(&copies),
