@@ -1,6 +1,4 @@
 //! The card provider of `examples/card-payments/provider.rs`. It only detects the repeats of a charge with a key.
-//!
-//! It also answers the single line that the services of 312bd0e send.
 
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,56 +134,30 @@ struct Request {
     action: Action,
     id: String,
     process: Option<u32>,
-    is_http: bool,
 }
 
-/// Reads the single line of 312bd0e: the action, the id, the cents and the process. Returns `None` if that was killed.
-fn line_request(line: &str) -> Option<Request> {
-    let [action, id, cents, process] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    Some(Request {
-        action: match action {
-            "find" => Action::Find,
-            _ => Action::Charge {
-                cents: cents.parse().unwrap(),
-                has_key: action.ends_with("key"),
-            },
-        },
-        id: id.to_owned(),
-        process: process.parse().ok(),
-        is_http: false,
-    })
-}
-
-async fn request(stream: &mut TcpStream) -> io::Result<Option<Request>> {
+async fn request(stream: &mut TcpStream) -> io::Result<Request> {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
-    stream.read_line(&mut head).await?;
-    if !head.contains("HTTP/") {
-        return Ok(line_request(&head));
-    }
     while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
     let after = |text| head.split_once(text)?.1.split_whitespace().next();
     if let Some(id) = after("GET /charges/") {
-        return Ok(Some(Request {
+        return Ok(Request {
             action: Action::Find,
             id: id.to_owned(),
             process: Some(0),
-            is_http: true,
-        }));
+        });
     }
     let mut body = vec![0; after("content-length:").unwrap_or("0").parse().unwrap()];
     stream.read_exact(&mut body).await?;
     let order: serde_json::Value = serde_json::from_slice(&body)?;
-    Ok(Some(Request {
+    Ok(Request {
         action: Action::Charge {
             cents: order["cents"].as_u64().unwrap().try_into().unwrap(),
             has_key: after("idempotency-key:").is_some(),
         },
         id: order["id"].as_str().unwrap().to_owned(),
         process: after("shop/").unwrap().parse().ok(),
-        is_http: true,
-    }))
+    })
 }
 
 pub(crate) fn http(status: &str, body: &str) -> String {
@@ -194,9 +166,7 @@ pub(crate) fn http(status: &str, body: &str) -> String {
 }
 
 async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Result<()> {
-    let Some(request) = request(&mut stream).await? else {
-        return Ok(());
-    };
+    let request = request(&mut stream).await?;
     let (mut answer, id, process) = (String::new(), &request.id, request.process);
     ledger.send_modify(|ledger| {
         let Action::Charge { cents, has_key } = request.action else {
@@ -217,18 +187,16 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
             return;
         };
         answer = ledger.charge(id, cents, has_key);
-        if request.is_http {
-            let status = if answer.contains("declined") {
-                "402 Declined"
-            } else {
-                "200 OK"
-            };
-            let cents = ledger.cents.get(id).unwrap_or(&0);
-            answer = http(
-                status,
-                &answer.replace('}', &format!(r#","cents":{cents}}}"#)),
-            );
-        }
+        let status = if answer.contains("declined") {
+            "402 Declined"
+        } else {
+            "200 OK"
+        };
+        let cents = ledger.cents.get(id).unwrap_or(&0);
+        answer = http(
+            status,
+            &answer.replace('}', &format!(r#","cents":{cents}}}"#)),
+        );
         answer = ledger
             .instead
             .clone()

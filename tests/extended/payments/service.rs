@@ -193,9 +193,9 @@ impl Service {
     pub(crate) async fn start_with_log(&self, log: Stdio) -> Peer {
         let mut command = match self.framework {
             "axum" => example("early_axum_service"),
-            directory @ ("released" | "earlier-recipe") => std::process::Command::new(
-                crate::released::built_in(directory, "examples/early_axum_service"),
-            ),
+            "released" => {
+                std::process::Command::new(crate::released::released("examples/early_axum_service"))
+            }
             other => example(&format!("{other}_service")),
         };
         command

@@ -1,6 +1,5 @@
 //! This version can share servers with the last release.
 
-mod hidden;
 mod payments;
 mod stored;
 mod together;
@@ -9,15 +8,10 @@ use lock_runtime::{LockError, LockManager};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The path of a program of the last release.
+/// The path of a program of the last release, which `scripts/released build` has built.
 pub(crate) fn released(program: &str) -> PathBuf {
-    built_in("released", program)
-}
-
-/// A program that `scripts/released build` has built in this directory under `target`.
-pub(crate) fn built_in(directory: &str, program: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join(format!("../target/{directory}/target/debug/{program}"));
+        .join(format!("../target/released/target/debug/{program}"));
     assert!(
         path.exists(),
         "{} is missing: run `scripts/test more released`, which builds it",

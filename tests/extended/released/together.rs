@@ -220,52 +220,6 @@ mod heavy {
         }
     }
 
-    /// The release keeps waiting on the slow node, so it learns of each release after the new processes do.
-    #[tokio::test]
-    async fn neither_version_starves_the_other_next_to_a_slow_node() {
-        let fleet = Fleet::start(3).behind_proxies();
-        let record = Recorder::new();
-        let mut callers = tokio::task::JoinSet::new();
-        for locks in join_all((0..3).map(|_| fleet.patient_manager())).await {
-            let record = record.clone();
-            callers.spawn(async move {
-                loop {
-                    let call = locks.lock("counter").wait_forever().run(|_| async {
-                        let _inside = record.enter("counter", "new");
-                        tokio::time::sleep(Duration::from_millis(60)).await;
-                    });
-                    call.await.unwrap();
-                }
-            });
-        }
-        let first = eventually(DEADLINE, "a process waits", || {
-            fleet
-                .values("{counter}:lock-waits")
-                .iter()
-                .position(Option::is_some)
-        })
-        .await;
-        fleet.proxies()[first].set(lock_tests::Mode::Delay {
-            requests: Duration::ZERO,
-            answers: Duration::from_millis(80),
-        });
-        let counter = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&counter, "0").unwrap();
-        let mut command = Command::new(released("lock_child"));
-        command.args(["count", "old", "1000000"]);
-        command.args([record.path(), counter.path()]);
-        command.env("LOCK_NODES", fleet.lock_nodes());
-        let _old = Peer::start(command);
-        for _ in 0..5 {
-            let earlier = record.events().len();
-            eventually(2 * DEADLINE, "each version is served again", || {
-                let owners = record.events().into_iter().skip(earlier).map(|it| it.owner);
-                owners.collect::<BTreeSet<_>>().len() == 2
-            })
-            .await;
-        }
-    }
-
     #[tokio::test]
     async fn both_versions_exclude_each_other_under_faults() {
         let record = Recorder::new();

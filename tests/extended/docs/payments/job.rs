@@ -7,7 +7,7 @@ use lock_tests::port::ReservedPort;
 use lock_tests::{DEADLINE, eventually};
 
 /// The first block of SQL after this heading.
-pub(super) fn sql_after<'a>(page: &'a str, heading: &str) -> &'a str {
+fn sql_after<'a>(page: &'a str, heading: &str) -> &'a str {
     let (_, block) = page
         .split_once(heading)
         .unwrap()

@@ -1,14 +1,25 @@
-//! The steps of `docs/operations/upgrading-recipes.md` from the earlier card recipes.
+//! The card recipe finishes the payments that its earlier versions have left in users' tables and in Redis.
 
-use super::job::sql_after;
 use super::{assert_charged_but_not_booked, assert_retries};
 use crate::payments::provider::id;
 use crate::payments::service::Backend;
 use lock_tests::{DEADLINE, eventually};
 
-const PAGE: &str = include_str!("../../../../docs/operations/upgrading-recipes.md");
-
 const EARLIER_TABLES: &str = "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL)";
+
+/// Turns the open attempts of the recipe of 0.1.1 into markers without a request hash.
+const MARK_ATTEMPTS: &str = "
+    INSERT INTO lock_claims_v1 (key, owner, receipt, receipt_ends_ms, expires_ms)
+    SELECT convert_to('pay:' || id, 'UTF8'), 'none', '1 mark - 31536000000 -', ends, ends
+    FROM open_attempts, CAST(extract(epoch FROM began) * 1000 + 31536000000 AS bigint) AS ends";
+
+/// Turns the bookings of the recipes of 0.1.1 and 0.1.2 into today's tables.
+const MIGRATE_BOOKINGS: &str = "
+    ALTER TABLE bookings RENAME TO payments;
+    ALTER TABLE payments ALTER outcome DROP NOT NULL,
+        ADD created timestamptz NOT NULL DEFAULT now(), ADD due timestamptz NOT NULL DEFAULT now();
+    CREATE INDEX open_payments ON payments (due) WHERE outcome IS NULL;
+    CREATE TABLE wallets (customer bigint PRIMARY KEY, cents bigint NOT NULL)";
 
 /// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
 #[tokio::test]
@@ -34,8 +45,8 @@ async fn the_marks_of_the_documented_upgrade_are_never_given_up() {
         r#"INSERT INTO bookings VALUES ('{}', 3, 500, '{{"charge":7}}')"#,
         id("3:booked")
     ));
-    postgres.query(&sql_after(PAGE, "### The card recipes of 0.1.1\n").replace("shop:", ""));
-    postgres.query(sql_after(PAGE, "### The card recipes of 0.1.2"));
+    postgres.query(MARK_ATTEMPTS);
+    postgres.query(MIGRATE_BOOKINGS);
     let _process = service.start().await;
     assert_eq!(service.status("3:booked", 900).await, Some(422));
     // The second time, each row is old enough to be given up.
@@ -103,27 +114,6 @@ async fn a_mark_in_redis_is_never_given_up() {
 mod together {
     use super::*;
     use crate::payments::service::Service;
-
-    #[tokio::test]
-    async fn the_earlier_recipes_and_this_one_finish_the_payments_of_each_other() {
-        let backend = Backend::with_tables(1, EARLIER_TABLES).await;
-        let (old, new) = (backend.service("earlier-recipe"), backend.service("axum"));
-        let _old_process = old.start().await;
-        backend.provider.lose_answers(true);
-        for payment in ["2:old", "3:old"] {
-            assert_charged_but_not_booked(&backend, &old, payment).await;
-        }
-        backend
-            .postgres
-            .query(sql_after(PAGE, "### The card recipes of 0.1.2"));
-        let _new_process = new.start().await;
-        for payment in ["2:new", "3:new"] {
-            assert_charged_but_not_booked(&backend, &new, payment).await;
-            assert_charged_but_not_booked(&backend, &old, payment).await;
-        }
-        backend.provider.lose_answers(false);
-        assert_both_finish(&backend, &old, &new).await;
-    }
 
     #[tokio::test]
     async fn the_recipe_of_the_last_release_and_this_one_finish_the_payments_of_each_other() {

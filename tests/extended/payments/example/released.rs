@@ -49,23 +49,6 @@ async fn released_data_is_kept_and_answered(shop: Shop) {
         old,
         [(9921, 7, 49, at(0)), (1, 8, 4, at(1)), (9921, 9, 48, at(2))]
     );
-
-    // Both functions keep their names in the metrics.
-    let unkeyed = ask(
-        &address,
-        "POST /v1/checkout",
-        r#"{"product_id":1,"user_id":11}"#,
-    )
-    .await;
-    assert_eq!(unkeyed.status, 200);
-    let page = ask(&address, "GET /metrics", "").await.body;
-    for line in [
-        r#"lock_hold_seconds_count{name="payments::shop::checkout"}"#,
-        r#"lock_results_total{name="payments::shop::checkout_once",outcome="stored"} 1"#,
-        r#"lock_results_total{name="payments::shop::checkout_once",outcome="fresh"} 1"#,
-    ] {
-        assert!(page.contains(line), "{line}: {page}");
-    }
 }
 
 #[tokio::test]

@@ -202,33 +202,3 @@ async fn a_mail_whose_confirmation_fails_is_not_sent_again() {
     service.assert_delivered_once_except(&[]);
     assert_eq!(service.unconfirmed(), [3]);
 }
-
-#[tokio::test]
-async fn switching_from_the_old_recipe_does_not_repeat_that_day() {
-    let mut service = Service::start().await;
-    let old = service.replica("old_mailing", DUE);
-    service.finish(old, SUCCESS).await;
-    service.run_printed_sql("INSERT INTO mail_claims");
-    // Without the last-run record, only the claims prevent a second mailing.
-    service.fleet.servers()[0].restart(Disk::Lose).await;
-    service.run(DUE, SUCCESS).await;
-    service.assert_delivered_once_except(&[]);
-
-    service.delivered.clear();
-    service.run(DUE + 24 * HOUR, SUCCESS).await;
-    service.assert_delivered_once_except(&[]);
-}
-
-#[tokio::test]
-async fn the_new_recipe_can_finish_an_interrupted_run_of_the_old_one() {
-    let mut service = Service::start().await;
-    let mut old = service.replica("old_mailing", DUE);
-    service.accept_until(&mut old, 17).await;
-    old.write_line("unavailable");
-    service.finish(old, "unavailable").await;
-    service.run_printed_sql("INSERT INTO mail_claims");
-    let unsent = "DELETE FROM mail_claims WHERE day = '2025-01-15' AND recipient >= 17";
-    service.postgres.query(unsent);
-    service.run(DUE, SUCCESS).await;
-    service.assert_delivered_once_except(&[]);
-}

@@ -3,7 +3,7 @@
 //! The test acts as its mail provider: the replica prints `send RECIPIENT`, and reads the response from standard input.
 
 use std::env::var;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 include!("../mailing.rs");
@@ -27,23 +27,6 @@ async fn early_mailing(db: PgPool) -> anyhow::Result<()> {
     mail_all(&db, lease).await
 }
 
-/// The recipe of 0.1.5, which claims the whole run.
-#[distributed_lock(key = "cron:mailing", ttl = "10s", cron = "0 9 * * *", zone = "Europe/Berlin", lease = lease)]
-async fn old_mailing(db: PgPool) -> anyhow::Result<()> {
-    lock_runtime::transaction::create_table(&db).await?;
-    let claim = claim_run(&db, lease.due().unwrap()).await?;
-    anyhow::ensure!(claim.is_some(), "already claimed");
-    for recipient in 1..=super::RECIPIENTS {
-        send_mail(recipient).await?;
-    }
-    Ok(())
-}
-
-#[distributed_lock(key = "claim:mailing", ttl = "10s", tick = due, database = db, transaction = _tx)]
-async fn claim_run(db: &PgPool, due: SystemTime) -> anyhow::Result<Option<()>> {
-    Ok(Some(()))
-}
-
 /// Repeats the job until `SIGTERM`, with a clock that starts at the Unix timestamp in `NOW`.
 pub(super) async fn run(job: &str) -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_ansi(false).init();
@@ -56,7 +39,6 @@ pub(super) async fn run(job: &str) -> anyhow::Result<()> {
     tokio::spawn(match job {
         "mailing" => locks.repeat(move || mailing(db.clone())),
         "early_mailing" => locks.repeat(move || early_mailing(db.clone())),
-        "old_mailing" => locks.repeat(move || old_mailing(db.clone())),
         _ => anyhow::bail!("unknown job: {job}"),
     });
     terminate.recv().await;

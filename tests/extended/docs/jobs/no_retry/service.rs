@@ -6,10 +6,7 @@ use lock_tests::{Fleet, Postgres};
 use std::process::Command;
 use std::time::Duration;
 
-const PAGES: [&str; 2] = [
-    include_str!("../../../../../docs/recipes/mailing.md"),
-    include_str!("../../../../../docs/operations/upgrading-recipes.md"),
-];
+const PAGE: &str = include_str!("../../../../../docs/recipes/mailing.md");
 
 /// Set only in a replica, to the name of its job.
 const JOB: &str = "LOCK_TEST_MAILING_JOB";
@@ -63,7 +60,7 @@ impl Service {
 
     /// Runs the SQL block in the docs that begins with `start`.
     pub(super) fn run_printed_sql(&self, start: &str) -> String {
-        let blocks = PAGES.iter().flat_map(|page| page.split("```"));
+        let blocks = PAGE.split("```");
         let mut statements = blocks.filter_map(|block| block.strip_prefix("sql\n"));
         let statement = statements.find(|sql| sql.trim_start().starts_with(start));
         self.postgres.query(statement.expect(start))
