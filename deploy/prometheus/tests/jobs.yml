@@ -2,19 +2,21 @@ rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 15s
 
 tests:
-  - name: a report stops after its first run, an export goes on in another pod, and an import has no period
+  - name: with `every`, a report stops after its first run and an export goes on in another pod, and an import has a `tick`
     interval: 15s
     input_series:
       - series: lock_job_last_success_timestamp_seconds{job="cron", instance="a", name="report"}
         values: "0x120"
-      - series: lock_job_period_seconds{job="cron", instance="a", name="report"}
-        values: 300x120
+      - series: lock_job_overdue_timestamp_seconds{job="cron", instance="a", name="report"}
+        values: 600x120
       - series: lock_job_last_success_timestamp_seconds{job="cron", instance="a", name="export"}
         values: "0x120"
       - series: lock_job_last_success_timestamp_seconds{job="cron", instance="b", name="export"}
         values: 0+15x120
-      - series: lock_job_period_seconds{job="cron", instance="a", name="export"}
-        values: 300x120
+      - series: lock_job_overdue_timestamp_seconds{job="cron", instance="a", name="export"}
+        values: 600x120
+      - series: lock_job_overdue_timestamp_seconds{job="cron", instance="b", name="export"}
+        values: 600+15x120
       - series: lock_job_last_success_timestamp_seconds{job="cron", instance="a", name="import"}
         values: "0x120"
     alert_rule_test:

@@ -2,23 +2,17 @@ rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 15s
 
 tests:
-  - name: the outbox ends in both pods, the indexer moves to another pod, and an earlier version leads the mailer
+  - name: the outbox ends in both pods, and the indexer moves to another pod
     interval: 1m
     input_series:
       - series: lock_leaders{job="shop", instance="a", name="outbox"}
         values: 1x4 0x10
-      - series: lock_renewals_total{job="shop", instance="a", name="outbox", outcome="renewed"}
-        values: 0+12x4 48x10
       - series: lock_leaders{job="shop", instance="b", name="outbox"}
         values: "0x15"
       - series: lock_leaders{job="shop", instance="a", name="indexer"}
         values: 1x3 0x11
       - series: lock_leaders{job="shop", instance="b", name="indexer"}
         values: 0x4 1x10
-      - series: lock_leaders{job="shop", instance="a", name="mailer"}
-        values: "0x15"
-      - series: lock_renewals_total{job="shop", instance="old", name="mailer", outcome="renewed"}
-        values: 0+12x15
     alert_rule_test:
       - alertname: LockLeaderMissing
         eval_time: 6m45s

@@ -291,11 +291,12 @@ tests:
     alert_rule_test:
       - {alertname: LockStoresDiffer, eval_time: 15s, exp_alerts: *stores_differ}
 
-  - name: an older version has no ids, so the names are compared
+  - name: a node is down, so the names are compared
     interval: 15s
     input_series:
-      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
-      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
+      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
+      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
+      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
       - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
     alert_rule_test:
       - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
@@ -307,34 +308,3 @@ tests:
               summary: "payments: 2 lock nodes are configured in only some processes"
               description: "Processes with different node lists can hold the same lock at the same time. Give all of them the same LOCK_NODES, following the runbook."
               runbook_url: https://example.com/deploy/runbook.md#locknodesdiffer
-
-  - name: an older version has the same names
-    interval: 15s
-    input_series:
-      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
-      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
-      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n1"}', values: "1x12"}
-    alert_rule_test:
-      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
-      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: []}
-
-  - name: a second manager does not make up for the missing id of an older version
-    interval: 15s
-    input_series:
-      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "11x12"}
-      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1", prefix="jobs:"}', values: "21x12"}
-      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "1x12"}
-      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
-    alert_rule_test:
-      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: *nodes_differ}
-
-  - name: a node is down, so the names are compared
-    interval: 15s
-    input_series:
-      - {series: 'lock_node_id{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
-      - {series: 'lock_node_id{job="payments", instance="b", lock_node="n2"}', values: "12x12"}
-      - {series: 'lock_node_votes{job="payments", instance="a", lock_node="n1"}', values: "0x12"}
-      - {series: 'lock_node_votes{job="payments", instance="b", lock_node="n2"}', values: "1x12"}
-    alert_rule_test:
-      - {alertname: LockStoresDiffer, eval_time: 2m30s, exp_alerts: []}
-      - {alertname: LockNodesDiffer, eval_time: 2m30s, exp_alerts: *nodes_differ}

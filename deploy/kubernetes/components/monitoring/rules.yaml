@@ -295,9 +295,6 @@ spec:
         - alert: LockJobOverdue
           expr: |
             time() - max by (namespace, job, name) (lock_job_last_success_timestamp_seconds)
-              > 2 * max by (namespace, job, name) (lock_job_period_seconds)
-            or
-            time() - max by (namespace, job, name) (lock_job_last_success_timestamp_seconds)
               and max by (namespace, job, name) (lock_job_overdue_timestamp_seconds) < time()
           for: 1m
           labels:
@@ -307,11 +304,7 @@ spec:
             description: "No process completed the job's scheduled run. The job is failing, hanging or no longer being called. Run lockctl list to see its last success and current holder."
             runbook_url: https://example.com/deploy/runbook.md#lockjoboverdue
         - alert: LockLeaderMissing
-          expr: |
-            sum by (namespace, job, name) (lock_leaders) == 0
-            unless sum by (namespace, job, name) (
-              increase(lock_renewals_total{outcome="renewed"}[5m]) unless on (namespace, job, instance, name) lock_leaders
-            ) > 0
+          expr: sum by (namespace, job, name) (lock_leaders) == 0
           for: 2m
           labels:
             severity: ticket
