@@ -113,9 +113,9 @@ pub trait Session: Send + 'static {
     /// Marks the connection to be closed when the session is dropped, for example because it is unresponsive or its
     /// server has become read-only.
     ///
-    /// The default implementation does nothing. That is enough only for a session that closes its connection when dropped
-    /// during a transaction, instead of rolling back.
-    fn discard(&mut self) {}
+    /// The connection must not return to the pool, and must not wait for a rollback: the server may still be running
+    /// its last statement, and a pool that keeps such connections runs out of them.
+    fn discard(&mut self);
 }
 
 #[diagnostic::do_not_recommend]

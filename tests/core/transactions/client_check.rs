@@ -76,6 +76,10 @@ impl<S: Session> Session for Rejecting<S> {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         self.inner.rollback().await
     }
+
+    fn discard(&mut self) {
+        self.inner.discard();
+    }
 }
 
 fn rejecting(db: &PgPool, rules: Rules) -> Rejecting<PgPool> {

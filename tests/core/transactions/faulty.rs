@@ -65,4 +65,8 @@ impl Session for FaultySession {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         step(&self.1, self.0.rollback()).await
     }
+
+    fn discard(&mut self) {
+        self.0.discard();
+    }
 }

@@ -45,6 +45,8 @@ impl Session for Scripted {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         Ok(())
     }
+
+    fn discard(&mut self) {}
 }
 
 impl Scripted {

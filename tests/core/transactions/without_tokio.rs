@@ -67,6 +67,10 @@ impl Session for SelfContained<Inner> {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         within(&self.1, self.0.as_mut().unwrap().rollback()).await
     }
+
+    fn discard(&mut self) {
+        self.0.as_mut().unwrap().discard();
+    }
 }
 
 #[test]

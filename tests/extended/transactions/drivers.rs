@@ -209,6 +209,10 @@ async fn a_driver_that_binds_by_position_works_on_sqlite() {
         async fn rollback(&mut self) -> Result<(), DatabaseError> {
             self.0.rollback().await
         }
+
+        fn discard(&mut self) {
+            self.0.discard();
+        }
     }
 
     async fn commits_once(db: impl Database) {

@@ -174,6 +174,8 @@ impl Session for BackAt {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         Ok(())
     }
+
+    fn discard(&mut self) {}
 }
 
 #[tokio::test(start_paused = true)]
