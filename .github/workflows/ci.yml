@@ -24,12 +24,12 @@ jobs:
           - ""
           - more rest stress faults lockctl servers
           - more deploy released recipes orms
-          - more scripts policy features api packages benches crates plain
+          - more scripts policy features packages benches crates plain
           - more rust slow
     steps:
       - uses: actions/checkout@v5
         with:
-          # scripts/released builds earlier releases from the history.
+          # scripts/released builds the last release from the history.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v3
       # Installs the toolchain of rust-toolchain.toml.

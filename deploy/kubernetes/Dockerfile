@@ -1,7 +1,7 @@
-# The programs of the services: payments and cron, and for operators lockctl, check and lock.
+# The programs of the services: payments and cron, and for operators lockctl.
 # Build it in the root of a clone of the whole repository:
 #
-#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.1.17 .
+#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.2.0 .
 #
 # This image is untested. The tests run the same programs without an image.
 FROM rust:1.95.0-bookworm AS build
@@ -18,8 +18,6 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build \
     /src/target/release/examples/payments \
     /src/target/release/examples/cron \
-    /src/target/release/examples/check \
-    /src/target/release/examples/lock \
     /src/target/release/lockctl \
     /usr/local/bin/
 USER 65532:65532

@@ -133,7 +133,6 @@ fn execute() -> Result<(), Exit> {
         Command::Inspect { key, format } => block_on(admin::inspect(&settings, &key, format)),
         Command::Release { target, permit } => {
             let release = Change::Release {
-                must_be_held: true,
                 permit: permit.map(usize::from),
             };
             change(release, target)

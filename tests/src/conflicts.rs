@@ -72,8 +72,7 @@ pub fn pairs() -> Vec<([&'static str; 2], bool)> {
         if pair.contains(&"transaction") || pair.contains(&"redis = optional") {
             settings.extend(["database", "transaction"]);
         }
-        // This pair stays allowed because released programs use it with the builder API. `max_hold` then only limits
-        // the TTL.
+        // The builder API allows this pair. `max_hold` then only limits the TTL.
         !allows(&settings) && pair != ["max_hold", "extend = false"]
     };
     pairs.map(|pair| (pair, is_refused(pair))).collect()

@@ -28,7 +28,7 @@ pub struct Inspection {
     /// The in-doubt marker, if a call passed its point of no return and stored no result. If the lock is held, that
     /// call may still be running.
     pub doubt: Option<Doubt>,
-    /// The kind of idempotency record in the database, if any. Only [`WithDatabase`](crate::WithDatabase) reads it, and
+    /// The kind of idempotency record in the database, if any. Only [`WithDatabase`](crate::admin::WithDatabase) reads it, and
     /// also reflects it in `last_run`, `result` or `doubt`.
     pub receipt: Option<ReceiptKind>,
     /// The age of a pending [run request](crate::LockManager::request_run).

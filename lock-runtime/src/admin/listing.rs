@@ -38,7 +38,7 @@ pub struct Listing {
     /// Whether more keys matched than the limit allowed.
     pub is_truncated: bool,
     /// The nodes that could not be searched, with their reasons. They are a minority, unless the list came from
-    /// [`WithDatabase`](crate::WithDatabase).
+    /// [`WithDatabase`](crate::admin::WithDatabase).
     pub failed_nodes: Vec<NodeVote>,
     /// Whether a majority of the nodes was searched. If not, only the entries from the database are complete.
     pub has_quorum: bool,

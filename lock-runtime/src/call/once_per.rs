@@ -1,6 +1,6 @@
 //! What the attribute's `once_per` derives from a function: the values in its key, its request, and its stored [result].
 //!
-//! All three are compared with those of earlier releases, so their encodings must never change.
+//! All three are compared with stored values, so their encodings must never change.
 
 pub(crate) mod result;
 mod without_nones;

@@ -13,7 +13,7 @@ use crate::util::mutex::Locked;
 const MAX_KEYS: usize = 1024;
 
 /// Checks a job, or a call with `remember` or `fenced`, for a key of the form `{L}`, which shares its stored values
-/// with the key `L`. Their Redis keys cannot change, because earlier versions read them. Fails if the braces came from
+/// with the key `L`. Their Redis keys cannot change, because they name stored data. Fails if the braces came from
 /// an argument in the attribute's key template, and otherwise warns.
 pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Result<(), LockError> {
     if !(options.is_job() || options.remember.is_some() || options.fenced) {

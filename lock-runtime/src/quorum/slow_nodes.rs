@@ -26,9 +26,9 @@ impl Quorum {
 
     /// Returns the order in which a waiter requests the lock from the nodes.
     ///
-    /// A process that still waits on a slow node, as version 0.1.5 does, learns of each release late and would starve.
-    /// If one was seen recently and the key's first node is slow, this function sleeps for that node's latency and
-    /// keeps the node first.
+    /// A node can be slow for only some processes. One that still waits on it learns of each release late, and would
+    /// starve. If such a process was seen recently and the key's first node is slow, this function sleeps for that
+    /// node's latency and keeps the node first.
     pub(super) async fn ranks_for_request(&self, wire_key: &str) -> Vec<usize> {
         let seen_at = *self.slow_waiter_seen_at.locked();
         if seen_at.is_some_and(|at| self.runtime.since(at) < YIELD_PERIOD) {

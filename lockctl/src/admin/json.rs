@@ -3,7 +3,8 @@
 use std::fmt::{Debug, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use lock_runtime::{Inspection, Listing, LockOwner, LockStatus, ReceiptKind, Report};
+use lock_runtime::LockOwner;
+use lock_runtime::admin::{Inspection, Listing, LockStatus, ReceiptKind, Report};
 use serde_json::{Value, json};
 
 const VERSION: u32 = 1;

@@ -1,6 +1,7 @@
 //! Calls the library's administrative operations on the nodes, and also on the database if one is configured.
 
-use lock_runtime::{Inspection, Listing, LockError, LockKey, LockManager, Report};
+use lock_runtime::admin::{Inspection, Listing, Report};
+use lock_runtime::{LockError, LockKey, LockManager};
 
 use crate::exit::{Exit, USAGE};
 use crate::settings::Settings;

@@ -1,6 +1,8 @@
-//! The statuses and the JSON of the commands for operators. The tests of the examples cover their text.
+//! The statuses and the output of the commands for operators.
 
 use crate::site::Site;
+use lock_runtime::LockError;
+use lock_tests::DEADLINE;
 
 #[tokio::test]
 async fn a_holder_has_a_name_and_release_needs_yes() {
@@ -44,17 +46,26 @@ fn an_unreadable_record_blocks_its_job_until_rerun() {
     assert_eq!(site.assert("$RUN --tick 7 -- echo ran", 0).0, "ran\n");
 }
 
-#[test]
-fn check_reports_its_findings_as_json() {
-    let fleet = lock_tests::Fleet::of([lock_tests::RedisServer::options()
-        .everything_permitted()
-        .append_only("everysec")]);
-    let site = Site { fleet };
-    assert_eq!(site.json("check", 0)["safe"], true);
-    site.fleet.servers()[0].kill();
-    let report = site.json("check", 1);
-    assert_eq!(report["servers"][0]["state"], "Down");
-    assert_eq!(report["findings"][0]["severity"], "problem");
+#[tokio::test]
+async fn a_stored_result_is_never_printed_and_clearing_it_needs_yes() {
+    let site = Site::start(1);
+    let builder = site.fleet.builder().node_timeout(DEADLINE / 3);
+    let locks = builder.prefix("shop:").build().unwrap();
+    let is_fresh = async || {
+        let lock = locks.lock("pay").wait(DEADLINE).remember(40 * DEADLINE);
+        let paid = lock.run(|_| async { Ok::<_, LockError>("secret".to_owned()) });
+        paid.await.unwrap().unwrap().is_fresh
+    };
+    assert!(is_fresh().await);
+
+    let (output, _) = site.assert("lockctl clear-result pay", 2);
+    assert!(output.contains("stored result: 8 bytes"), "{output}");
+    assert!(!output.contains("secret"), "{output}");
+    assert!(!is_fresh().await);
+
+    let (output, _) = site.assert("lockctl clear-result pay --yes", 0);
+    assert!(output.contains("runs again"), "{output}");
+    assert!(is_fresh().await);
 }
 
 #[test]

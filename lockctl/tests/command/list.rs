@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use lock_runtime::{Listing, LockError, LockManager};
+use lock_runtime::admin::Listing;
+use lock_runtime::{LockError, LockManager};
 use lock_tests::{Cluster, Fleet, RedisServer};
 
 use crate::site::Site;

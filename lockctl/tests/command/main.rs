@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod admin;
+mod check;
 mod crontab;
 #[cfg(all(feature = "database", feature = "tls"))]
 mod database;

@@ -1,7 +1,8 @@
 //! The record of a job on real servers: who can see it, what it survives, and how an operator clears it.
 
 use super::TTL;
-use lock_runtime::{FindingKind, LockError, LockManager, Severity, Tick};
+use lock_runtime::admin::{FindingKind, Severity};
+use lock_runtime::{LockError, LockManager, Tick};
 use lock_tests::{
     Cluster, DEADLINE, Disk, Fleet, RedisServer, SentinelDeployment, WallClock, eventually,
     eventually_async, ready,

@@ -1,6 +1,7 @@
 //! Another program has written to the keys next to a lock. The error names the cause, and other locks keep working.
 
-use lock_runtime::{LockError, LockManager, LockStatus};
+use lock_runtime::admin::LockStatus;
+use lock_runtime::{LockError, LockManager};
 use lock_tests::Fleet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

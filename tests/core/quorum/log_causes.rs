@@ -66,7 +66,7 @@ async fn a_port_that_has_never_responded_may_need_tls() {
     })
     .await;
     let report = locks.check().await;
-    let suggests_tls = |finding: &lock_runtime::Finding| finding.fix.contains("rediss://");
+    let suggests_tls = |finding: &lock_runtime::admin::Finding| finding.fix.contains("rediss://");
     assert!(report.findings.iter().any(suggests_tls), "{report}");
 }
 

@@ -1,6 +1,7 @@
 //! `check` reports each permission that the Redis user does not have.
 
-use lock_runtime::{DownCause, Finding, FindingKind, LockManager, Report, Severity};
+use lock_runtime::LockManager;
+use lock_runtime::admin::{DownCause, Finding, FindingKind, Report, Severity};
 use lock_tests::{RedisServer, acl};
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! `force_release` takes a lock from its holder. The holder stops at its next renewal, and only then the lock is free.
 
 use super::{builder_with, embedded_nodes};
-use lock_runtime::{ForceRelease, LockError, LockManager, LockStatus};
+use lock_runtime::admin::{ForceRelease, LockStatus};
+use lock_runtime::{LockError, LockManager};
 use lock_tests::{
     DEADLINE, Fleet, Mode, Recorder, dropped_after, eventually, eventually_async, ready,
 };

@@ -1,7 +1,8 @@
 //! `inspect` shows the owner of a lock on each node, and the status that results from them.
 
 use super::{builder_with, embedded_nodes};
-use lock_runtime::{Inspection, LockManager, LockStatus};
+use lock_runtime::LockManager;
+use lock_runtime::admin::{Inspection, LockStatus};
 use lock_tests::{DEADLINE, Disk, Fleet, RedisServer, eventually_async, ready};
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! `inspect` and `list` show the permits of a key together, and `force_release_permit` takes one.
 
-use lock_runtime::{Inspection, Lease, LockError, LockManager, LockStatus};
+use lock_runtime::admin::{Inspection, LockStatus};
+use lock_runtime::{Lease, LockError, LockManager};
 use lock_tests::{Cluster, DEADLINE, Fleet, RedisServer, ready};
 use std::time::Duration;
 

@@ -5,8 +5,9 @@
 //! Both formats of the waiters' key are tested in `node::redis::tests` of the library.
 
 use super::pay;
+use lock_runtime::admin::LockStatus;
 use lock_runtime::transaction::create_table;
-use lock_runtime::{LockError, LockManager, LockStatus, distributed_lock};
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{Fleet, Postgres, ready};
 use sqlx::PgPool;
 use std::time::{Duration, SystemTime};

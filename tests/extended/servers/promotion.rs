@@ -1,7 +1,8 @@
 //! A primary with two replicas. If both must confirm a lock, no failover leads to a second holder.
 
 use super::{TTL, manager};
-use lock_runtime::{FindingKind, Lease, LockManager};
+use lock_runtime::admin::FindingKind;
+use lock_runtime::{Lease, LockManager};
 use lock_tests::sentinel::FAILOVER;
 use lock_tests::{Cluster, Disk, RedisServer, SentinelDeployment, eventually, eventually_async};
 use std::cell::{Cell, RefCell};

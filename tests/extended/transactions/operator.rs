@@ -1,8 +1,8 @@
 //! `with_database`: the operator sees and clears what the table has.
 
 use super::*;
+use lock_runtime::admin::{FindingKind, LockStatus, ReceiptKind};
 use lock_runtime::transaction::{Database, SharedDatabase};
-use lock_runtime::{FindingKind, LockStatus, ReceiptKind};
 use lock_tests::{Fleet, RedisServer};
 
 /// Returns whether the body has run.
@@ -160,7 +160,7 @@ async fn check_names_a_missing_table_and_each_missing_permission() {
         let finding = findings
             .find(|finding| finding.kind == FindingKind::Database)
             .unwrap();
-        (finding.severity == lock_runtime::Severity::Problem).then(|| finding.fix.clone())
+        (finding.severity == lock_runtime::admin::Severity::Problem).then(|| finding.fix.clone())
     };
     for permission in ["SELECT", "INSERT", "UPDATE", "DELETE"] {
         postgres.query(&format!("GRANT ALL ON lock_claims_v1 TO service; REVOKE {permission} ON lock_claims_v1 FROM service"));

@@ -10,7 +10,7 @@ pub mod stops;
 pub mod wall_clock;
 
 use crate::child::ChildProcess;
-use crate::wait::{DEADLINE, eventually, eventually_async};
+use crate::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -235,43 +235,6 @@ pub async fn run_example_with(
         .args(arguments);
     let (status, lines) = Peer::start(command).finish().await;
     (status.code(), lines.join("\n"))
-}
-
-/// Runs an example repeatedly until it exits with `code` and prints the expected output.
-///
-/// Retries are needed because, on a busy machine, the example may mistake a slow node for a failed one.
-pub async fn assert_example_output(
-    name: &str,
-    lock_nodes: &str,
-    arguments: &[&str],
-    code: i32,
-    expected: impl Fn(&str) -> bool,
-) {
-    let variables = [("LOCK_NODES", lock_nodes)];
-    assert_example_with_output(name, &variables, arguments, code, expected).await;
-}
-
-/// Like [`assert_example_output`], with the given environment variables.
-pub async fn assert_example_with_output(
-    name: &str,
-    variables: &[(&str, &str)],
-    arguments: &[&str],
-    code: i32,
-    expected: impl Fn(&str) -> bool,
-) {
-    eventually_async(
-        DEADLINE,
-        "the example prints the expected output",
-        || async {
-            let (ended, output) = run_example_with(name, variables, arguments).await;
-            if ended == Some(code) && expected(&output) {
-                Ok(())
-            } else {
-                Err(format!("{ended:?}\n{output}"))
-            }
-        },
-    )
-    .await;
 }
 
 /// Returns a command for a Python interpreter that can import `packages`, which `tests/interop` needs.

@@ -118,6 +118,6 @@ pub enum FindingKind {
     SomeReplicasNotAsked,
     /// The node is one of several, and its `INFO` output does not reveal every restart or failover.
     RestartsNotDetected,
-    /// The state of the `lock_claims_v1` table, from [`WithDatabase::check`](crate::WithDatabase::check).
+    /// The state of the `lock_claims_v1` table, from [`WithDatabase::check`](crate::admin::WithDatabase::check).
     Database,
 }

@@ -15,7 +15,7 @@ const NO_PERMISSION: &str = "no permission";
 /// The result of a [check](crate::LockManager::check).
 ///
 /// It displays as a table of servers followed by the findings, most severe first. That format can change in any
-/// release, so programs should match on [`FindingKind`](crate::FindingKind).
+/// release, so programs should match on [`FindingKind`](crate::admin::FindingKind).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {

@@ -5,7 +5,7 @@
 //!
 //! | field | meaning |
 //! |---|---|
-//! | `cleared`, `tick`, `token` | 20 digits each, see [`Order`]. A cleared record has an empty owner. With `cron`, the next due time follows in 20 more digits, which earlier releases ignore. |
+//! | `cleared`, `tick`, `token` | 20 digits each, see [`Order`]. A cleared record has an empty owner. With `cron`, the next due time may follow in 20 more digits. |
 //! | `after_begin`, `after_success` | The key expires this many milliseconds after the period began, and after the run succeeded. |
 //! | `every` | The period in milliseconds, or 0. |
 
@@ -218,8 +218,7 @@ impl Record {
         let [begin, success, every] =
             [self.after_begin, self.after_success, self.every].map(millis);
         let mut text = format!("{cleared:020}{tick:020}{token:020}");
-        // Appending the due time is backward compatible, because older readers ignore digits after the first three
-        // numbers.
+        // The due time is optional in the stored format, and does not affect the order of records.
         text.extend((self.next_due > 0).then(|| format!("{:020}", self.next_due)));
         let mut text = format!("{text} {begin} {success} {every} ").into_bytes();
         text.extend_from_slice(&self.owner.0);

@@ -33,7 +33,7 @@ fn an_expression_with_one_meaning_is_accepted() {
         ("CRON_TZ=Asia/Tokyo 0 12 * * *", "0 3 * * *"),
         (" TZ=Asia/Tokyo\t@daily\n", "0 15 * * *"),
         ("CRON_TZ=\"Asia/Tokyo\"\n0 12 * * *", "0 3 * * *"),
-        // Spring counts as crontab does, and earlier releases accept this.
+        // Spring counts as crontab does.
         ("0 0 12 ? * 2", "0 12 * * TUE"),
     ] {
         assert_eq!(due_times(foreign), due_times(plain), "{foreign}");

@@ -1,4 +1,4 @@
-//! After a disconnect, a function that borrows is rolled back, and any other one finishes as it did in 0.1.14.
+//! After a disconnect, a function that borrows is rolled back, and any other one finishes.
 
 use super::*;
 use lock_tests::DEADLINE;

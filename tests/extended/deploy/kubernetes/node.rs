@@ -4,7 +4,8 @@ use crate::deploy::kubernetes::pod::{Pod, ProbeResult, Secrets};
 use crate::deploy::kubernetes::render::Rendered;
 use crate::operators::run_with_input;
 
-use lock_runtime::{LockManager, LockManagerBuilder, Severity};
+use lock_runtime::admin::Severity;
+use lock_runtime::{LockManager, LockManagerBuilder};
 use lock_tests::http::ask;
 use lock_tests::port::ReservedPort;
 use lock_tests::processes::Peer;

@@ -1,9 +1,7 @@
 //! `check` finds nothing in a correct deployment, and reports each mistake. The servers are real.
 
-use lock_runtime::{
-    DownCause, FindingKind, LockManager, LockManagerBuilder, NodeSpec, Report, ServerState,
-    Severity,
-};
+use lock_runtime::admin::{DownCause, FindingKind, Report, ServerState, Severity};
+use lock_runtime::{LockManager, LockManagerBuilder, NodeSpec};
 use lock_tests::server::Options;
 use lock_tests::{
     DEADLINE, Disk, Fleet, Mode, Proxy, RedisServer, SentinelDeployment, cycle, dropped_after,
@@ -192,7 +190,7 @@ async fn replicas_that_do_not_confirm_locks_or_are_missing_are_reported() {
     assert_eq!(report.servers[0].state, ServerState::Votes);
     let report = check(&with(2)).await;
     assert_eq!(report.servers[0].state, ServerState::LacksReplicas);
-    let few = |finding: &lock_runtime::Finding| finding.kind == FindingKind::TooFewReplicas;
+    let few = |finding: &lock_runtime::admin::Finding| finding.kind == FindingKind::TooFewReplicas;
     assert!(
         !report.is_safe() && report.findings.iter().any(few),
         "{report}"

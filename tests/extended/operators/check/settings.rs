@@ -1,7 +1,7 @@
 //! `check` reports wrong settings for the memory and the disk.
 
 use super::*;
-use lock_runtime::Finding;
+use lock_runtime::admin::Finding;
 
 #[tokio::test]
 async fn wrong_memory_settings_are_reported() {

@@ -1,9 +1,8 @@
 //! Everything that works on a single server also works on a cluster, with the same number of commands.
 
 use super::{TTL, assert_refused};
-use lock_runtime::{
-    ConfigError, Finding, FindingKind, LockError, LockManager, LockStatus, ServerState,
-};
+use lock_runtime::admin::{Finding, FindingKind, LockStatus, ServerState};
+use lock_runtime::{ConfigError, LockError, LockManager};
 use lock_tests::server::Options;
 use lock_tests::{Cluster, DEADLINE, RedisServer, eventually, ready};
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
 //! A slot moves to another server while calls acquire, renew and release locks in it.
 
 use super::TTL;
-use lock_runtime::{Lease, LockManager, LockStatus};
+use lock_runtime::admin::LockStatus;
+use lock_runtime::{Lease, LockManager};
 use lock_tests::cluster::Step;
 use lock_tests::{Cluster, DEADLINE, eventually};
 use std::collections::BTreeMap;

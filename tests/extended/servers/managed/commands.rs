@@ -1,7 +1,8 @@
 //! Servers that lack commands, or have stricter rules for scripts.
 
 use super::{TTL, manager, try_cycle};
-use lock_runtime::{LockError, LockManager, ServerState, distributed_lock};
+use lock_runtime::admin::ServerState;
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::RedisServer;
 use lock_tests::servers::gateway::Gateway;
 

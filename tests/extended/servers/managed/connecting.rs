@@ -1,7 +1,8 @@
 //! The first connection, and the reasons why a connection fails.
 
 use super::{TTL, assert_refused, manager, try_cycle};
-use lock_runtime::{Credentials, DownCause, LockError, NodeSpec};
+use lock_runtime::admin::DownCause;
+use lock_runtime::{Credentials, LockError, NodeSpec};
 use lock_tests::{Authority, Mode, Proxy, RedisServer};
 use std::future::pending;
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Passwords that expire.
 
 use super::{TTL, assert_refused, config_error, logged, manager, try_cycle};
-use lock_runtime::{Credentials, DownCause, NodeSpec};
+use lock_runtime::admin::DownCause;
+use lock_runtime::{Credentials, NodeSpec};
 use lock_tests::servers::gateway::Gateway;
 use lock_tests::{Cluster, DEADLINE, Proxy, RedisServer, acl, cycle, eventually, logs};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

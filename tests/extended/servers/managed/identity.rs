@@ -1,7 +1,7 @@
 //! Servers that hide a restart, or their settings.
 
 use super::{TTL, assert_refused, logged, manager, try_cycle};
-use lock_runtime::{FindingKind, Report, ServerState, Severity};
+use lock_runtime::admin::{FindingKind, Report, ServerState, Severity};
 use lock_tests::servers::gateway::Gateway;
 use lock_tests::{DEADLINE, Disk, Fleet, RedisServer, eventually_async, logs};
 

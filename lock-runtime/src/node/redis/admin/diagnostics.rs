@@ -77,14 +77,9 @@ pub(in crate::node::redis) async fn diagnose(
     })
 }
 
-/// The hashes of `acquire_job.lua` and `acquire_result.lua` in every release, because different versions of the library
-/// may share a server.
-const JOB_SCRIPTS: [&str; 7] = [
-    "1bc0630d02f2bd4564cd5f7333d695f5a710dba8",
-    "7d8f86b7a4afa98e10a505053eda47d44d57f739",
-    "75c344ccf5ecda7c85545cfa78445e052ee43d6c",
-    "49373366c216b922132219c9207916baf59a816b",
-    "1c32675e63bc68fc8fd9fdd15ca5d9418bb3fdeb",
+/// The hashes of `acquire_job.lua` and `acquire_result.lua` in this version and in the last release, which may share a
+/// server with it.
+const JOB_SCRIPTS: [&str; 2] = [
     "e31c109ee140b1d58713b257e998c5eca0dba6d2",
     "8850bd213858a7160188aa5aa6ac07e00e943760",
 ];
@@ -234,7 +229,7 @@ mod tests {
         for hash in [ACQUIRE_JOB.hash(), ACQUIRE_RESULT.hash()] {
             assert!(
                 JOB_SCRIPTS.contains(&hash),
-                "a script has changed: add {hash}, and keep the old hash"
+                "a script has changed: add {hash}, and keep the hash of the last release"
             );
         }
     }

@@ -60,8 +60,8 @@ pub(in crate::node::redis) async fn watch(
 /// Appends the script call that adds the caller to the list of waiters, if it is among the oldest. The script has no
 /// comments, because every call sends its source.
 ///
-/// The list is `<oldest id> v1 <further ids>`, and an id is `<start in ms>-<process>`. Versions up to 0.1.4 write a
-/// bare id and compare the whole value with their own, so the format tag `v1` follows the oldest id.
+/// The list is `<oldest id> v1 <further ids>`, and an id is `<start in ms>-<process>`. Of a value without
+/// the format tag `v1`, only the oldest id is read.
 ///
 /// The list has up to [`Position::LISTED`] entries, and one per process, so that the abandoned calls of a small fleet
 /// cannot fill it. Only listed waiters renew its TTL, so it expires if they are all gone.

@@ -365,7 +365,7 @@ async fn the_process_that_has_waited_longest_is_next() {
     let endpoint = Endpoint::Server(Address::Tcp("127.0.0.1".into(), server.port()));
     let node = node(endpoint, RedisConnectionInfo::default());
     for (before, waiter, ahead, lag, after) in [
-        // Versions up to 0.1.4 write a bare id.
+        // Without a known format tag, only the oldest id is read.
         ("50-1", "60-2", 1, 0, "50-1 v1 60-2"),
         ("50-1", "40-2", 0, 0, "40-2 v1 50-1"),
         ("50-1 v1 60-2", "50-1", 0, 0, "50-1 v1 60-2"),
