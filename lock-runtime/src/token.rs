@@ -36,13 +36,10 @@ impl Tokens {
     }
 
     pub(crate) fn fresh(&self, label: Option<&Arc<str>>) -> Result<Token, getrandom::Error> {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        let drawn = self.draw()?;
         let mut random = [0; 32];
-        for (pair, byte) in random.chunks_exact_mut(2).zip(drawn) {
-            pair[0] = DIGITS[usize::from(byte >> 4)];
-            pair[1] = DIGITS[usize::from(byte & 15)];
-        }
+        // Encoding fails only if the output is not twice as long as the input.
+        hex::encode_to_slice(self.draw()?, &mut random)
+            .map_err(|_| getrandom::Error::UNEXPECTED)?;
         let label = label.map(Arc::clone);
         Ok(Token { random, label })
     }

@@ -3,7 +3,6 @@
 mod characters;
 mod env;
 mod foreign_url;
-mod json_list;
 mod mistakes;
 mod node_spec;
 mod node_url;

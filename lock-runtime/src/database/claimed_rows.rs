@@ -8,7 +8,6 @@ use super::{DatabaseError, Dialect, Session};
 use crate::lease::LeaseInner;
 use crate::telemetry::CALL_LINES;
 use crate::token::LockOwner;
-use crate::util::hex::to_hex;
 use crate::util::random::random;
 
 /// The average number of claimed rows per sweep of expired rows. One sweep deletes up to four times as many.
@@ -134,7 +133,12 @@ impl Rows {
         if dialect == Dialect::Sqlite {
             return keys.map(<[u8]>::to_vec).collect();
         }
-        vec![keys.map(to_hex).collect::<Vec<_>>().join(",").into_bytes()]
+        vec![
+            keys.map(hex::encode)
+                .collect::<Vec<_>>()
+                .join(",")
+                .into_bytes(),
+        ]
     }
 }
 

@@ -14,7 +14,6 @@ use super::tries::{FirstStatements, open};
 use super::{Database, DatabaseError, Session};
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::util::hex::from_hex;
 
 /// A row that is locked by a short transaction. Dropping it rolls the transaction back.
 pub(crate) struct Row<'a, S> {
@@ -137,7 +136,8 @@ pub(crate) async fn list(
 ) -> Result<BTreeMap<String, Stored>, LockError> {
     let entry = |entry: &str| {
         let (key, response) = entry.split_once(' ')?;
-        Some((from_hex(key)?, Stored::parse(&from_hex(response)?)?))
+        let stored = Stored::parse(&hex::decode(response).ok()?)?;
+        Some((hex::decode(key).ok()?, stored))
     };
     let pattern = LockKey::from(format!("{start}*"));
     let start = [&limits.quorum.prefix, start].concat().into_bytes();
@@ -149,7 +149,8 @@ pub(crate) async fn list(
         let page = open(database, limits, &pattern, &query).await?.1;
         let page = String::from_utf8_lossy(&page);
         let mut page = page.split(',');
-        let Some(final_key) = page.next().and_then(from_hex).filter(|key| !key.is_empty()) else {
+        let final_key = page.next().and_then(|key| hex::decode(key).ok());
+        let Some(final_key) = final_key.filter(|key| !key.is_empty()) else {
             break;
         };
         first = [&final_key, &[0][..]].concat();

@@ -18,7 +18,6 @@ use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::{Holder, NodeError, RERUNS, RERUNS_LOCK};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy};
-use crate::util::hex::{from_hex, to_hex};
 use crate::util::time::between;
 
 /// How long a rerun request stays valid.
@@ -75,7 +74,7 @@ impl Quorum {
         }
         let mut text = String::new();
         for (key, Rerun { id, age }) in &reruns {
-            let key = to_hex(key.as_str().as_bytes());
+            let key = hex::encode(key.as_str());
             let _ = writeln!(text, "{id} {} {key}", age.as_millis());
         }
         let wire_key = self.reruns_key();
@@ -152,7 +151,7 @@ fn parse_reruns(value: &Holder) -> impl Iterator<Item = (LockKey, Rerun)> {
         let mut words = line.split(' ');
         let id = words.next()?.parse().ok()?;
         let age = Duration::from_millis(words.next()?.parse().ok()?).saturating_add(since_write);
-        let key = String::from_utf8(from_hex(words.next()?)?).ok()?;
+        let key = String::from_utf8(hex::decode(words.next()?).ok()?).ok()?;
         (age < RERUN_TTL).then(|| (key.into(), Rerun { id, age }))
     })
 }
