@@ -23,7 +23,7 @@ const MIGRATE_BOOKINGS: &str = "
 
 /// The processes of 0.1.1 are stopped. They have left attempts and bookings, and Redis has forgotten them.
 #[tokio::test]
-async fn the_marks_of_the_documented_upgrade_are_never_given_up() {
+async fn the_marks_of_migrated_attempts_are_never_given_up() {
     let backend = Backend::with_tables(1, EARLIER_TABLES).await;
     let (postgres, service) = (&backend.postgres, backend.service("axum"));
     postgres.query(lock_runtime::transaction::CREATE_TABLE);
