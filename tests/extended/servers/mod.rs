@@ -11,6 +11,7 @@ mod late_results;
 mod managed;
 mod promotion;
 mod replicas;
+mod resent;
 mod sentinel;
 mod tls;
 mod vanished;

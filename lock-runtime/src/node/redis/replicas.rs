@@ -8,6 +8,9 @@
 //! Acquires, renewals, raised fencing tokens, in-doubt markers and releases that store a last-run record or result need
 //! confirmation. A plain release does not: if a failover loses it, other callers merely wait until the lock expires.
 //!
+//! Each of those requests must write something, even if it repeats one whose response was lost. On a connection that has
+//! not written, `WAIT` counts every replica at once.
+//!
 //! A lock survives a failover to a replica that confirmed it. If there are more replicas than required confirmations,
 //! one that lacks the lock may be promoted.
 

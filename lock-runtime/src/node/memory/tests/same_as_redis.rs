@@ -300,3 +300,32 @@ fn the_script_and_the_client_read_the_same_records() {
     });
     result.expect("no difference");
 }
+
+/// Each request is sent twice, as after a lost response.
+#[test]
+fn each_answer_that_replicas_must_confirm_follows_a_write() {
+    let (server, runtime, redis, mut runner) = start();
+    let writes = || {
+        let info: String = server.command(&["INFO", "persistence"]);
+        let line = info.lines().find(|line| line.starts_with("rdb_changes"));
+        line.expect("a count of writes").to_owned()
+    };
+    let result = runner.run(&vec(action(), 1..10), |actions| {
+        server.flush();
+        let owner = owner(KEY);
+        for action in actions.iter().flat_map(|action| [action, action]) {
+            let before = writes();
+            let request = NodeCommand::new(&owner, action.clone(), Deadline::within(HOUR));
+            let (answer, _) = runtime.block_on(ask_if_missing(&*redis, &request));
+            let needs_write = match (action, answer) {
+                // With replicas, a repeated `SET NX` is an error.
+                (Action::Acquire { fence: None, .. }, _) => false,
+                (Action::Release { record, .. }, Ok(Answer::Released { .. })) => record.is_some(),
+                (_, answer) => matches!(answer, Ok(Answer::Granted { .. })),
+            };
+            prop_assert!(!needs_write || writes() != before, "{action:?}");
+        }
+        Ok(())
+    });
+    result.expect("each one writes");
+}

@@ -60,11 +60,11 @@ scripts! {
     MARK = "mark.lua" with "keys", "result";
     NATIVE_RELEASE = "native_release.lua";
     NOTHING = "nothing.lua";
-    RAISE_FENCE = "raise_fence.lua" with "keys";
+    RAISE_FENCE = "raise_fence.lua" with "keys", "rewrite";
     REGISTER_WAITER = "register_waiter.lua";
     RELEASE = "release.lua";
-    RELEASE_JOB = "release_job.lua" with "keys", "free", "record";
-    RELEASE_RESULT = "release_result.lua" with "keys", "free", "result";
+    RELEASE_JOB = "release_job.lua" with "keys", "free", "record", "rewrite";
+    RELEASE_RESULT = "release_result.lua" with "keys", "free", "result", "rewrite";
     RENEW = "renew.lua";
     UNMARK = "unmark.lua" with "keys";
 }

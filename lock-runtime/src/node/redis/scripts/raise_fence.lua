@@ -8,5 +8,7 @@ end
 local stored = tonumber(redis.call('GET', KEYS[2]) or '0')
 if tonumber(ARGV[2]) > stored then
   force_set(KEYS[2], ARGV[2], ARGV[3])
+else
+  rewrite(KEYS[2], ARGV[3])
 end
 return stored

@@ -14,6 +14,8 @@ local is_stored = stored == record
 if not stored or not read_record(stored) or replaces(order_of(record), order_of(stored)) then
   force_set(record_key, record, record_ttl)
   is_stored = true
+elseif is_stored then
+  rewrite(record_key, record_ttl)
 end
 local owner = redis.call('GET', KEYS[1])
 local released = free(owner, waiters_key)

@@ -39,6 +39,8 @@ if token and token > stored and (is_chosen or token >= (tonumber(text_of(fence_k
     force_set(result_key, result, left > tonumber(result_ttl) and string.format('%d', left) or result_ttl)
     stored = token
   end
+elseif token == stored then
+  rewrite(result_key, result_ttl)
 end
 if keeps_lock and owner == caller and stored ~= token then
   return NOT_STORED
