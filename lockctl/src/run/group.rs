@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 
 use nix::errno::Errno;
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 /// A process group, identified by its leader's process ID.
@@ -23,11 +23,12 @@ impl Group {
         let _ = killpg(self.0, signal);
     }
 
-    /// Sends a termination signal followed by SIGCONT, because a suspended process handles signals only once it
-    /// resumes.
-    pub(super) fn terminate_with(self, signal: Signal) {
-        self.signal(signal);
-        self.signal(Signal::SIGCONT);
+    pub(super) fn is_led_by(self, pid: rustix::process::Pid) -> bool {
+        self.0.as_raw() == pid.as_raw_nonzero().get()
+    }
+
+    pub(super) fn has_leader(self) -> bool {
+        kill(self.0, None) != Err(Errno::ESRCH)
     }
 
     pub(super) fn is_empty(self) -> bool {

@@ -13,7 +13,7 @@ use nix::sys::signal::Signal::{
 use nix::sys::signal::{SigSet, Signal, raise};
 use tokio::sync::watch;
 
-use super::group::Group;
+use super::processes::Processes;
 use super::terminal::{return_to_own_group, signal_own_group};
 use crate::exit::Exit;
 
@@ -32,7 +32,7 @@ pub(super) struct Signals(watch::Sender<State>);
 
 #[derive(Default)]
 struct State {
-    command: Option<Group>,
+    command: Option<Processes>,
     termination: Option<Signal>,
     /// Whether `suspend_job` has requested a suspension that the signal thread has not handled yet.
     is_suspending_job: bool,
@@ -71,7 +71,7 @@ impl Signals {
                 if std::mem::take(&mut state.is_suspending_job) {
                     return suspend_this_process();
                 }
-                if return_to_own_group(state.command) {
+                if return_to_own_group(state.command.map(|command| command.group)) {
                     return;
                 }
                 // Suspend the command too, because the shell only offers `fg` once all of the job's processes have
@@ -80,14 +80,14 @@ impl Signals {
             }
             match state.command {
                 Some(command) if is_termination => command.terminate_with(signal),
-                Some(command) => command.signal(signal),
+                Some(command) => command.group.signal(signal),
                 None if signal == SIGTSTP => suspend_this_process(),
                 None => {}
             }
         });
     }
 
-    pub(super) fn forward_to(&self, command: Option<Group>) {
+    pub(super) fn forward_to(&self, command: Option<Processes>) {
         self.0.send_modify(|state| state.command = command);
     }
 

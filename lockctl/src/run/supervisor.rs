@@ -1,29 +1,28 @@
-//! Supervises one run of the command, from its start until its process group is empty.
+//! Supervises one run of the command, from its start until its processes have ended.
 
 use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use lock_runtime::Lease;
 use nix::sys::signal::Signal;
-use rustix::process::{WaitOptions, WaitStatus, wait};
+use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::group::{Group, internal_command};
-use super::guard::{Guard, now};
+use super::environment;
+use super::group::internal_command;
+use super::guard::{self, Guard, Report, now};
 use super::options::Options;
+use super::processes::{Processes, REAP_TIMEOUT, adopt_orphans};
 use super::signals::{Signals, status_after};
 use super::terminal::{AfterSuspension, Terminal, signal_own_group};
-use super::{environment, gate};
 use crate::exit::{Exit, LOST, SYSTEM, warn};
 
 /// How long other processes in the command's group may keep running after a normal exit. For example, `tee` needs a
 /// moment to write its last lines.
 const LINGER_TIME: Duration = Duration::from_secs(1);
-
-/// How long to wait for leftover processes to disappear after SIGKILL. A killed process stays in its group until its
-/// parent reaps it.
-const REAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long `lockctl` delays its exit after it may have resumed a pager. If it exits before the shell notices that the
 /// pager is running again, the shell reports the job as stopped.
@@ -32,12 +31,12 @@ const SHELL_NOTICE_DELAY: Duration = Duration::from_millis(100);
 pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> Result<(), Exit> {
     let mut children = signal(SignalKind::child())?;
     let mut run = Supervisor::start(lease, options)?;
-    signals.forward_to(Some(run.group));
+    signals.forward_to(Some(run.processes));
     if let Err(exit) = signals.check() {
         run.stop(Stop::Interrupted(exit.status));
     }
     let status = loop {
-        run.reap_children(signals);
+        run.update(signals);
         if let Some(status) = run.try_finish() {
             break status;
         }
@@ -63,7 +62,7 @@ pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> 
         // The command had the foreground, so only it received any Ctrl-C. Forward the interrupt to our own group. A
         // command that handles SIGINT usually exits with 130 too, but without `--repeat` that status is only passed on,
         // because the calling script may want to continue.
-        let is_killed = status.terminating_signal().is_some();
+        let is_killed = status.signal().is_some();
         if code == status_after(Signal::SIGINT)
             && (is_killed || options.repeat)
             && signals.check().is_ok()
@@ -108,16 +107,24 @@ enum Stop {
     Interrupted(u8),
 }
 
+/// What the guard has reported about itself.
+#[derive(Default)]
+struct GuardState {
+    has_expired: bool,
+    is_childless: bool,
+}
+
 /// The state of one run of the command. All timestamps come from the monotonic clock [`now`].
 struct Supervisor {
-    group: Group,
+    processes: Processes,
     /// The guard process, or `None` once it has exited.
     guard: Option<Guard>,
+    guard_state: GuardState,
     terminal: Option<Terminal>,
     started: Duration,
     /// The longest remaining lease time seen so far, which approximates the TTL.
     ttl: Duration,
-    /// When to kill the command's process group. `None` until the first deadline is set, while the gate is still
+    /// When to kill the command's processes. `None` until the first deadline is set, while the gate is still
     /// closed.
     deadline: Option<Duration>,
     /// Whether the command was given the foreground after it tried to use the terminal from the background.
@@ -130,31 +137,31 @@ struct Supervisor {
     stopped_by: Option<Stop>,
     /// The termination signal, if any, that `lockctl` received before the command exited.
     termination_signal: Option<Signal>,
-    /// Whether `lockctl` terminated processes in the group that outlived the command.
+    /// Whether `lockctl` terminated processes that outlived the command.
     has_killed_others: bool,
+    /// Whether the command ended without a signal, and was not asked to stop. Only then may it leave a daemon behind.
+    has_ended_normally: bool,
     /// How and when the command ended.
-    ended: Option<(WaitStatus, Duration)>,
+    ended: Option<(ExitStatus, Duration)>,
 }
 
 impl Supervisor {
     fn start(lease: &Lease, options: &Options) -> io::Result<Self> {
         let started = now();
         let ttl = lease.remaining();
-        // Adopt orphans in order to reap them, which PID 1 in a container may never do. Their zombies would otherwise
-        // keep the group alive until `REAP_TIMEOUT` elapses.
-        #[cfg(target_os = "linux")]
-        let _ = nix::sys::prctl::set_child_subreaper(true);
-        let mut command = internal_command(gate::ROLE)?;
+        adopt_orphans();
+        let mut command = internal_command(guard::ROLE)?;
         command.args(&options.command);
         if !options.pass_nodes {
             environment::hide_passwords(&mut command);
         }
         environment::describe_lease(&mut command, lease, options.permits.is_some());
-        let (group, opener) = gate::spawn(command)?;
+        let (guard, processes) = Guard::spawn(&mut command, ttl.max(REAP_TIMEOUT))?;
         Ok(Self {
-            group,
-            guard: Some(Guard::spawn(group, opener)?),
-            terminal: Terminal::open(group, options.repeat),
+            processes,
+            guard: Some(guard),
+            guard_state: GuardState::default(),
+            terminal: Terminal::open(processes.group, options.repeat),
             started,
             ttl,
             deadline: None,
@@ -164,6 +171,7 @@ impl Supervisor {
             stopped_by: None,
             termination_signal: None,
             has_killed_others: false,
+            has_ended_normally: false,
             ended: None,
         })
     }
@@ -178,44 +186,82 @@ impl Supervisor {
         self.ttl / 5
     }
 
-    /// Reaps all exited children, and handles state changes of the command and the guard. The children include orphans
-    /// that `lockctl` has adopted as a subreaper or as PID 1.
-    fn reap_children(&mut self, signals: &Signals) {
-        let mut ended = None;
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-            let is_leader_of = |group: Group| group.0.as_raw() == pid.as_raw_nonzero().get();
-            match status.stopping_signal().map(Signal::try_from) {
-                Some(Ok(signal)) if is_leader_of(self.group) => {
-                    self.handle_suspension(signal, signals);
+    /// Handles the state changes of the command and the guard.
+    fn update(&mut self, signals: &Signals) {
+        // Reap first, so that all reports of a guard that has exited are read.
+        let (has_guard_exited, adopted_status) = self.reap_children();
+        while let Some(report) = self.guard.as_ref().and_then(Guard::next_report) {
+            match report {
+                Report::Changed(status) => {
+                    self.handle_status(ExitStatus::from_raw(status), signals);
                 }
-                None if is_leader_of(self.group) => ended = Some(status),
-                None if self
-                    .guard
-                    .take_if(|guard| is_leader_of(Group::of(&guard.process)))
-                    .is_some() =>
-                {
-                    let is_late = status.exit_status() == Some(LOST.into());
-                    self.group.signal(Signal::SIGKILL);
-                    // A guard that reached its deadline has not failed. If it killed the command, the command's own
-                    // wait status shows that.
-                    if !is_late {
-                        self.stop(Stop::NoGuard);
-                    }
+                Report::Expired => self.guard_state.has_expired = true,
+                Report::Childless => self.guard_state.is_childless = true,
+                Report::Started(_) => {}
+            }
+        }
+
+        if has_guard_exited && self.guard.take().is_some() {
+            self.processes.adopt();
+            self.processes.kill();
+            // A guard that reached its deadline has not failed. If it killed the command, the command's own wait status
+            // shows that.
+            if !self.guard_state.has_expired {
+                self.stop(Stop::NoGuard);
+            }
+        }
+        if let Some(status) = adopted_status {
+            self.handle_status(status, signals);
+        } else if self.guard.is_none() && self.ended.is_none() && !self.processes.group.has_leader()
+        {
+            // The command's status was lost with the guard.
+            self.handle_status(ExitStatus::from_raw(Signal::SIGKILL as i32), signals);
+        }
+    }
+
+    /// Reaps all exited children, including the orphans that `lockctl` has adopted as a subreaper or as PID 1. Returns
+    /// whether the guard has exited, and the status of the command if `lockctl` has adopted it since.
+    fn reap_children(&self) -> (bool, Option<ExitStatus>) {
+        let (mut has_guard_exited, mut adopted_status) = (false, None);
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            match self.guard.as_ref().map(Guard::group) {
+                // A suspended guard could neither kill the command nor report its end.
+                Some(guard) if guard.is_led_by(pid) && status.stopped() => {
+                    guard.signal(Signal::SIGCONT);
+                }
+                Some(guard) if guard.is_led_by(pid) => has_guard_exited = true,
+                _ if self.processes.group.is_led_by(pid) => {
+                    has_guard_exited = true;
+                    adopted_status = Some(ExitStatus::from_raw(status.as_raw()));
                 }
                 _ => {}
             }
         }
-        if let Some(status) = ended {
-            let is_late =
-                self.guard.is_none() || self.deadline.is_some_and(|deadline| deadline <= now());
-            let was_killed = is_killed_by(status, Signal::SIGKILL);
-            self.stopped_by = match self.stop {
-                None if was_killed && is_late => Some(Stop::Lost),
-                Some(Stop::NoGuard) if status.exit_status() == Some(0) => None,
-                stop => stop,
-            };
-            self.termination_signal = signals.termination_signal();
-            self.ended = Some((status, now()));
+        (has_guard_exited, adopted_status)
+    }
+
+    fn handle_status(&mut self, status: ExitStatus, signals: &Signals) {
+        if let Some(signal) = status.stopped_signal() {
+            if let Ok(signal) = Signal::try_from(signal) {
+                self.handle_suspension(signal, signals);
+            }
+            return;
+        }
+
+        let is_late =
+            self.guard_state.has_expired || self.deadline.is_some_and(|deadline| deadline <= now());
+        self.stopped_by = match self.stop {
+            None if is_killed_by(status, Signal::SIGKILL) && is_late => Some(Stop::Lost),
+            Some(Stop::NoGuard) if status.success() => None,
+            stop => stop,
+        };
+        self.termination_signal = signals.termination_signal();
+        self.ended = Some((status, now()));
+        self.has_ended_normally =
+            status.code().is_some() && self.stop.is_none() && self.termination_signal.is_none();
+        if self.has_ended_normally {
+            self.processes.spare_daemons();
+            signals.forward_to(Some(self.processes));
         }
     }
 
@@ -232,26 +278,34 @@ impl Supervisor {
 
     /// Returns the command's wait status once the lock may be released. Processes that outlive the command for too long
     /// are killed.
-    fn try_finish(&mut self) -> Option<WaitStatus> {
+    fn try_finish(&mut self) -> Option<ExitStatus> {
         let (status, at) = self.ended?;
         let waited = now().saturating_sub(at);
-        if self.group.is_empty() {
+        if self.processes.group.is_empty() && (self.has_ended_normally || !self.has_descendants()) {
             return Some(status);
         }
         // Allow the full grace period after a signal: a shell exits at once, but its children may still be cleaning up.
-        let linger = if status.signaled() || self.stop.is_some() {
-            self.grace().max(LINGER_TIME)
-        } else {
+        let linger = if self.has_ended_normally {
             LINGER_TIME
+        } else {
+            self.grace().max(LINGER_TIME)
         };
         if waited >= linger {
             self.has_killed_others = true;
-            self.group.signal(Signal::SIGKILL);
+            self.processes.kill();
         }
         (waited >= linger + REAP_TIMEOUT).then(|| {
-            warn("the command has left processes that do not end");
+            self.processes.warn_of_survivors();
             status
         })
+    }
+
+    fn has_descendants(&self) -> bool {
+        match self.guard {
+            // Unlike a search of all processes, this cannot miss one that is just being started.
+            Some(_) => !self.guard_state.is_childless,
+            None => self.processes.has_descendants(),
+        }
     }
 
     /// Extends the kill deadline as the lease is renewed, and terminates the command if the lease is about to expire.
@@ -282,11 +336,11 @@ impl Supervisor {
         let step = (self.ttl / 30).max(Duration::from_millis(1));
         let left = self.deadline.unwrap_or_default().saturating_sub(now());
         if left.is_zero() {
-            self.group.signal(Signal::SIGKILL);
+            self.processes.kill();
         } else if !signals.is_suspending_job() && self.resume_at.take_if(|at| *at <= time).is_some()
         {
             self.terminal.iter().for_each(Terminal::offer);
-            self.group.signal(Signal::SIGCONT);
+            self.processes.group.signal(Signal::SIGCONT);
         }
         if left.is_zero() || self.resume_at.is_some() || self.ended.is_some() {
             return step.min(Duration::from_millis(10));
@@ -303,7 +357,7 @@ impl Supervisor {
         };
         let deadline = self.deadline.unwrap_or_default().min(latest);
         if time < deadline {
-            self.group.terminate_with(Signal::SIGTERM);
+            self.processes.terminate_with(Signal::SIGTERM);
         }
         self.deadline = Some(deadline);
         self.stop.get_or_insert(reason);
@@ -335,13 +389,13 @@ impl Supervisor {
 }
 
 /// Converts a wait status to an exit code as a shell does, using 128 plus the signal number for a killed process.
-fn exit_code(status: WaitStatus) -> u8 {
-    let code = status.terminating_signal().map(|signal| 128 + signal);
-    let code = code.or(status.exit_status());
+fn exit_code(status: ExitStatus) -> u8 {
+    let code = status.signal().map(|signal| 128 + signal);
+    let code = code.or(status.code());
     code.and_then(|code| u8::try_from(code).ok())
         .unwrap_or(SYSTEM)
 }
 
-fn is_killed_by(status: WaitStatus, signal: Signal) -> bool {
-    status.terminating_signal() == Some(signal as i32)
+fn is_killed_by(status: ExitStatus, signal: Signal) -> bool {
+    status.signal() == Some(signal as i32)
 }

@@ -7,6 +7,7 @@ mod crontab;
 #[cfg(all(feature = "database", feature = "tls"))]
 mod database;
 mod database_url;
+mod descendants;
 mod faults;
 mod jobs;
 mod list;

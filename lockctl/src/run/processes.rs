@@ -1,0 +1,177 @@
+//! Finds and signals the processes of one run. These are the command's process group and, on Linux, all descendants that
+//! have left it, such as `timeout` inside a script.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::group::Group;
+use crate::exit::warn;
+
+/// How long to wait for processes to disappear after SIGKILL.
+pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most survivors that a warning names.
+const MAX_NAMED: usize = 10;
+
+#[derive(Clone, Copy)]
+pub(super) struct Processes {
+    pub(super) group: Group,
+    /// `None` if only the group counts.
+    tree: Option<Tree>,
+}
+
+#[derive(Clone, Copy)]
+struct Tree {
+    /// The process that adopts the command's orphans.
+    root: Pid,
+    /// When the guard started. Older descendants, such as a daemon from an earlier run, do not belong to this run.
+    since: u64,
+}
+
+struct Process {
+    pid: Pid,
+    parent: Pid,
+    group: Group,
+    name: String,
+    started: u64,
+    /// The signals that it catches or blocks, one bit each.
+    handled: u64,
+}
+
+/// Makes this process the parent of its orphaned descendants, which keeps them in its tree and lets it reap them.
+pub(super) fn adopt_orphans() {
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_child_subreaper(true);
+}
+
+impl Processes {
+    pub(super) fn new(group: Group, guard: Pid) -> Self {
+        let tree = system::start_time(guard).map(|since| Tree { root: guard, since });
+        Self { group, tree }
+    }
+
+    /// Looks for the processes below this one from now on, because the guard has exited.
+    pub(super) fn adopt(&mut self) {
+        if let Some(tree) = &mut self.tree {
+            tree.root = Pid::this();
+        }
+    }
+
+    /// Leaves the processes outside the group alone from now on.
+    pub(super) fn spare_daemons(&mut self) {
+        self.tree = None;
+    }
+
+    /// Sends a termination signal, followed by SIGCONT, because a suspended process handles signals only once it resumes.
+    ///
+    /// Outside the group, it skips the descendants of a process that handles the signal. That process may forward it, as
+    /// `timeout` and a nested `lockctl` do, and a second signal makes many programs skip their cleanup.
+    pub(super) fn terminate_with(self, signal: Signal) {
+        let mut others = self.descendants(|it| it.handled >> (signal as u8 - 1) & 1 == 0);
+        others.retain(|it| it.group != self.group);
+        for signal in [signal, Signal::SIGCONT] {
+            self.send(signal, &others);
+        }
+    }
+
+    /// Kills the processes. One of them can start another in the meantime, so repeat this until none is left.
+    pub(super) fn kill(self) {
+        self.send(Signal::SIGKILL, &self.descendants(|_| true));
+    }
+
+    fn send(self, signal: Signal, others: &[Process]) {
+        self.group.signal(signal);
+        for process in others {
+            // It may have exited, or belong to another user. In that case it is reported as a survivor.
+            let _ = kill(process.pid, signal);
+        }
+    }
+
+    pub(super) fn has_descendants(self) -> bool {
+        !self.descendants(|_| true).is_empty()
+    }
+
+    pub(super) fn warn_of_survivors(self) {
+        let survivors = self.descendants(|_| true);
+        let name = |it: &Process| format!("{} (pid {})", it.name, it.pid);
+        let mut names: Vec<_> = survivors.iter().take(MAX_NAMED).map(name).collect();
+        if survivors.len() > MAX_NAMED {
+            names.push(format!("and {} more", survivors.len() - MAX_NAMED));
+        } else if survivors.is_empty() {
+            names.push(format!("see the process group {}", self.group.0));
+        }
+        warn(&format!(
+            "the command has left processes that do not end, so they may run beside the next holder: {}",
+            names.join(", ")
+        ));
+    }
+
+    /// Lists the descendants, but those of a process only if it `has_listed_children`.
+    fn descendants(self, has_listed_children: impl Fn(&Process) -> bool) -> Vec<Process> {
+        let Some(Tree { root, since }) = self.tree else {
+            return Vec::new();
+        };
+        let mut by_parent: HashMap<_, Vec<_>> = HashMap::new();
+        for process in system::processes().filter(|it| it.started >= since) {
+            by_parent.entry(process.parent).or_default().push(process);
+        }
+
+        let mut found = Vec::new();
+        let mut parents = vec![root];
+        while let Some(parent) = parents.pop() {
+            for child in by_parent.remove(&parent).unwrap_or_default() {
+                if has_listed_children(&child) {
+                    parents.push(child.pid);
+                }
+                found.push(child);
+            }
+        }
+        found
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod system {
+    use procfs::process::{Process as Entry, all_processes};
+
+    use super::{Group, Pid, Process};
+
+    /// Returns `None` if `/proc` is missing, or has the process IDs of another namespace.
+    pub(super) fn start_time(pid: Pid) -> Option<u64> {
+        Entry::myself()
+            .ok()
+            .filter(|own| own.pid == Pid::this().as_raw())?;
+        Some(Entry::new(pid.as_raw()).ok()?.stat().ok()?.starttime)
+    }
+
+    pub(super) fn processes() -> impl Iterator<Item = Process> {
+        all_processes().into_iter().flatten().filter_map(|entry| {
+            // A process can exit while it is read.
+            let stat = entry.ok()?.stat().ok()?;
+            Some(Process {
+                pid: Pid::from_raw(stat.pid),
+                parent: Pid::from_raw(stat.ppid),
+                group: Group(Pid::from_raw(stat.pgrp)),
+                name: stat.comm,
+                started: stat.starttime,
+                handled: stat.sigcatch | stat.blocked,
+            })
+        })
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod system {
+    use super::{Pid, Process};
+
+    pub(super) fn start_time(_: Pid) -> Option<u64> {
+        None
+    }
+
+    pub(super) fn processes() -> impl Iterator<Item = Process> {
+        std::iter::empty()
+    }
+}

@@ -1,0 +1,133 @@
+//! Processes that have left the command's process group also end before the lock passes on.
+
+use lock_tests::processes::Peer;
+use nix::sys::ptrace;
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+
+use crate::site::{Site, assert_dies, assert_end, guard_of, is_alive, signal};
+
+/// Prints its process ID, and then only ends by SIGKILL.
+const STUBBORN: &str = r#"trap "" TERM; echo $$; exec sleep 100"#;
+
+/// Prints `term` for each SIGTERM, and exits a second after the first.
+const COUNTING: &str = r"
+import signal, os
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print(os.getpid(), flush=True)
+while signal.sigtimedwait([signal.SIGTERM], 1 if 'seen' in globals() else 100):
+    seen = print('term', flush=True)
+";
+
+/// Runs the script, in which `$STEP` is a program that prints its process ID. Returns `lockctl` and that ID.
+async fn start(site: &Site, flags: &str, script: &str, step: &str) -> (Peer, u32) {
+    let mut command = site.shell(&format!(
+        "exec lockctl run --key k {flags} -- sh -c '{script}' 2>&1"
+    ));
+    command.env("STEP", step);
+    let mut holder = Peer::start(command);
+    let step = holder.line().await.parse().unwrap();
+    (holder, step)
+}
+
+const WAYS_TO_LEAVE: [&str; 2] = [
+    r#"cd . && timeout 600 sh -c "$STEP"; exit"#,
+    r#"(env -i setsid sh -c "$STEP" &); sleep 100"#,
+];
+
+#[tokio::test]
+async fn they_have_ended_when_a_stopped_run_releases_its_lock() {
+    for script in WAYS_TO_LEAVE {
+        let site = Site::start(1);
+        let (mut holder, step) = start(&site, "--ttl 10s", script, STUBBORN).await;
+        holder.terminate();
+        site.assert("$RUN --wait 60s -- true", 0);
+        assert!(!is_alive(step), "{script}");
+        assert_end(&mut holder, 143).await;
+    }
+}
+
+#[tokio::test]
+async fn they_end_at_max_hold() {
+    for script in WAYS_TO_LEAVE {
+        let site = Site::start(1);
+        let (mut holder, step) = start(&site, "--ttl 5s --max-hold 5s", script, STUBBORN).await;
+        assert_end(&mut holder, 74).await;
+        assert!(!is_alive(step), "{script}");
+    }
+}
+
+#[tokio::test]
+async fn they_end_if_lockctl_or_its_guard_is_killed() {
+    for script in WAYS_TO_LEAVE {
+        let site = Site::start(1);
+        let (mut holder, step) = start(&site, "--ttl 60s", script, STUBBORN).await;
+        signal(guard_of(holder.pid()).unwrap(), Signal::SIGKILL);
+        assert_end(&mut holder, 71).await;
+        assert!(!is_alive(step), "{script}");
+
+        let (mut holder, step) = start(&site, "--ttl 60s", script, STUBBORN).await;
+        holder.kill();
+        assert_dies(step).await;
+    }
+}
+
+#[tokio::test]
+async fn they_end_if_lockctl_is_paused() {
+    let site = Site::start(1);
+    let (mut holder, step) = start(&site, "--ttl 10s", WAYS_TO_LEAVE[0], STUBBORN).await;
+    holder.pause();
+    site.assert("$RUN --wait 60s -- true", 0);
+    assert!(!is_alive(step));
+    holder.resume();
+    assert_end(&mut holder, 74).await;
+}
+
+#[tokio::test]
+async fn each_gets_the_stop_signal_once() {
+    let site = Site::start(1);
+    for script in [
+        r#"python3 -c "$STEP"; exit"#,
+        r#"setsid python3 -c "$STEP"; exit"#,
+        r#"setsid timeout --foreground 600 python3 -c "$STEP"; exit"#,
+        r#"lockctl run --key inner -- python3 -c "$STEP"; exit"#,
+        r#"exec lockctl run --key inner -- python3 -c "$STEP""#,
+    ] {
+        let (mut holder, step) = start(&site, "--ttl 60s --pass-nodes", script, COUNTING).await;
+        holder.terminate();
+        let (_, lines) = holder.finish().await;
+        assert_eq!(lines, ["term"], "{script}");
+        assert!(!is_alive(step) && site.fleet.nodes_with("shop:inner") == 0);
+    }
+}
+
+#[tokio::test]
+async fn a_daemon_outlives_a_normal_end_and_a_later_run_that_is_stopped() {
+    let (site, folder) = (Site::start(1), tempfile::tempdir().unwrap());
+    let first = folder.path().join("first");
+    let script = format!(
+        "if mkdir {} 2>&-; then setsid sleep 100 >&- 2>&- & echo $!; else echo again; exec sleep 100; fi",
+        first.display()
+    );
+    let (mut holder, daemon) = start(&site, "--ttl 60s --every 1s --repeat -q", &script, "").await;
+    holder.expect("again").await;
+    signal(guard_of(holder.pid()).unwrap(), Signal::SIGKILL);
+    while holder.line().await != "again" {}
+    holder.terminate();
+    assert_end(&mut holder, 0).await;
+
+    assert!(is_alive(daemon));
+    signal(daemon, Signal::SIGKILL);
+}
+
+#[tokio::test]
+async fn a_process_that_does_not_end_is_named() {
+    let site = Site::start(1);
+    let step = "exec 3>&1 >&- 2>&-; echo $$ >&3; exec sleep 100 3>&-";
+    let (mut holder, step) = start(&site, "--ttl 10s", WAYS_TO_LEAVE[1], step).await;
+    // A traced process remains until its tracer collects it.
+    ptrace::seize(Pid::from_raw(step.cast_signed()), ptrace::Options::empty()).unwrap();
+    holder.terminate();
+    let output = assert_end(&mut holder, 143).await;
+    assert!(output.contains(&format!("(pid {step})")), "{output}");
+}
