@@ -24,7 +24,8 @@ pub(crate) type PerKey<T> = SmallVec<[T; 1]>;
 /// assert_eq!(LockKey::from(17_u64).as_str(), "17");
 /// assert_eq!(LockKey::from(format!("order:{}", 17)).as_str(), "order:17");
 /// ```
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Eq)]
+#[cfg_attr(not(test), derive(PartialEq, PartialOrd, Ord, Hash))]
 pub struct LockKey(Arc<str>);
 
 impl LockKey {
@@ -137,6 +138,9 @@ impl<T: Into<LockKey>> IntoKey for T {
         self.into()
     }
 }
+
+#[cfg(test)]
+mod counted;
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 static LIVE_BYTES: AtomicUsize = AtomicUsize::new(0);
+static PEAK_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
@@ -27,6 +28,11 @@ pub fn live_bytes() -> usize {
     LIVE_BYTES.load(Ordering::Relaxed)
 }
 
+/// Returns the most bytes that were allocated at once since the last call.
+pub fn take_peak_bytes() -> usize {
+    PEAK_BYTES.swap(0, Ordering::Relaxed)
+}
+
 /// Wraps the system allocator to count allocations and bytes in use, which it does not report itself.
 #[derive(Debug)]
 pub struct Counted;
@@ -40,7 +46,8 @@ unsafe impl GlobalAlloc for Counted {
         let block = unsafe { System.alloc(layout) };
         if !block.is_null() {
             ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-            LIVE_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+            let before = LIVE_BYTES.fetch_add(layout.size(), Ordering::Relaxed);
+            PEAK_BYTES.fetch_max(before + layout.size(), Ordering::Relaxed);
             let (at, hook) = INTERRUPTION.get();
             if at == allocations() {
                 hook();

@@ -12,7 +12,7 @@ use crate::key::LockKey;
 use crate::node::{Holder, LockOwner};
 use crate::options::LockOptions;
 use crate::quorum::{CatchUpWindow, Quorum, Schedule};
-use crate::telemetry::{CALL_LINES, STUCK_LINES};
+use crate::telemetry::{CALL_LINES, STUCK_LINES, log};
 use crate::util::mutex::Locked;
 
 const MAX_KEYS: usize = 4096;
@@ -94,7 +94,7 @@ impl Holders {
             && seen.has_expired(quorum.runtime.now())
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
-            tracing::warn!(
+            log!(warn,
                 name,
                 holder = %seen.owner,
                 left_out,
@@ -171,7 +171,7 @@ impl Observation {
             && options.max_hold.is_none()
             && let Some(left_out) = STUCK_LINES.may_log(name, "other holder")
         {
-            tracing::warn!(
+            log!(warn,
                 name,
                 holder = %self.owner,
                 ?elapsed,

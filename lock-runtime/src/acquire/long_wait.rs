@@ -14,7 +14,7 @@ use crate::local_queue::{NextTurn, QueuePosition, Until};
 use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
 use crate::runtime::Runtime;
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(10);
 
@@ -68,6 +68,11 @@ pub(super) fn turn(
 
 fn log(name: &'static str) {
     if let Some(left_out) = CALL_LINES.may_log(name, "long wait") {
-        tracing::info!(name, left_out, "still waiting for a lock after 10 seconds");
+        log!(
+            info,
+            name,
+            left_out,
+            "still waiting for a lock after 10 seconds"
+        );
     }
 }

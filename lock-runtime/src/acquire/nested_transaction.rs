@@ -17,7 +17,7 @@ use crate::lease::{LeaseInner, TransactionSlot, current};
 use crate::local_queue::{Until, handover};
 use crate::options::LockOptions;
 use crate::quorum::NotAcquired;
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 
 const ADVICE: &str = "await the transactions one after the other, and start none in the loop over a `buffer_unordered` of them";
 
@@ -134,7 +134,7 @@ impl WaitingCaller<'_> {
                 let name = options.name;
                 let fix = ADVICE;
                 // Users filter by target, so it does not follow the name of this module.
-                tracing::warn!(
+                log!(warn,
                     target: "lock_runtime::acquire::in_turn",
                     name,
                     outer,

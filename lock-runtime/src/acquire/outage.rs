@@ -13,7 +13,7 @@ use super::WaitingCaller;
 use crate::error::{LockError, Redacted};
 use crate::key::PerKey;
 use crate::quorum::{Grant, NotAcquired, Quorum};
-use crate::telemetry::OUTAGE_LINES;
+use crate::telemetry::{OUTAGE_LINES, log};
 use crate::util::mutex::Locked;
 
 /// How long calls skip the nodes after a failure, in addition to the time allowed for a probe. After that, a call
@@ -115,7 +115,7 @@ impl WaitingCaller<'_> {
         let ttl = self.options.ttl;
         self.metrics.without_redis();
         if let Some(left_out) = OUTAGE_LINES.may_log(name, "without redis") {
-            tracing::warn!(name, error = %Redacted(&error), left_out, "call continues without Redis: the database is its lock");
+            log!(warn, name, error = %Redacted(&error), left_out, "call continues without Redis: the database is its lock");
         }
         let grant = |key| Grant::without_nodes(quorum, key, ttl).map_err(|_| error.clone().into());
         self.options.keys.iter().map(grant).collect()

@@ -13,7 +13,7 @@ use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Function, LocalQueue, NextTurn};
 use crate::options::LockOptions;
 use crate::quorum::{Grant, NotAcquired, Quorum, longest_attempt};
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 use crate::util::opaque::Opaque;
 
 #[derive(Debug)]
@@ -52,7 +52,8 @@ impl Acquirer {
         };
 
         if let Some(left_out) = CALL_LINES.may_log(name, "shares a key with unused") {
-            tracing::warn!(
+            log!(
+                warn,
                 name,
                 payment = unused,
                 left_out,

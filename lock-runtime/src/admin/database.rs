@@ -9,11 +9,12 @@ use super::listing::{Listing, list, pattern};
 use super::{Clear, clear, inspect_all};
 use crate::database::limits::Limits;
 use crate::database::receipt::Stored;
-use crate::database::{Database, locked_row};
+use crate::database::{Database, exposure, locked_row};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::PROBE;
 use crate::quorum::Quorum;
+use crate::telemetry::log;
 use crate::util::opaque::opaque_future;
 
 /// How long to wait for a database connection, a row lock or a statement.
@@ -121,29 +122,42 @@ impl<D: Database> WithDatabase<D> {
             PROBE.into(),
             None,
         );
-        let (severity, summary, impact, fix) =
-            match async { row.await?.check_delete_privilege().await }.await {
-                Ok(()) => (
-                    Severity::Note,
-                    "the table `lock_claims_v1` exists, and this user may change it".to_owned(),
-                    "none, if the services use the same user",
-                    "none".to_owned(),
-                ),
-                Err(error) => {
-                    let reason = match error {
-                        LockError::DatabaseDown { reason, .. }
-                        | LockError::TransactionRefused { reason, .. } => reason.to_string(),
-                        other => other.to_string(),
-                    };
-                    let summary = "the table `lock_claims_v1` cannot be used".to_owned();
-                    (
-                        Severity::Problem,
-                        summary,
-                        "each call with `database` fails",
-                        reason,
-                    )
-                }
-            };
+        let (severity, summary, impact, fix) = match async { row.await?.check_privileges().await }
+            .await
+        {
+            Ok(roles) if !roles.is_empty() => {
+                let names: Vec<_> = roles.iter().map(|role| role.name).collect();
+                (
+                    Severity::Problem,
+                    format!(
+                        "the table `lock_claims_v1` is open to {}",
+                        names.join(" and ")
+                    ),
+                    "clients of the database's HTTP API can read stored results, or delete them so that payments run again",
+                    exposure::FIX.to_owned(),
+                )
+            }
+            Ok(_) => (
+                Severity::Note,
+                "the table `lock_claims_v1` exists, and this user may change it".to_owned(),
+                "none, if the services use the same user",
+                "none".to_owned(),
+            ),
+            Err(error) => {
+                let reason = match error {
+                    LockError::DatabaseDown { reason, .. }
+                    | LockError::TransactionRefused { reason, .. } => reason.to_string(),
+                    other => other.to_string(),
+                };
+                let summary = "the table `lock_claims_v1` cannot be used".to_owned();
+                (
+                    Severity::Problem,
+                    summary,
+                    "each call with `database` fails",
+                    reason,
+                )
+            }
+        };
         let position = report
             .findings
             .partition_point(|other| other.severity > severity);
@@ -221,7 +235,8 @@ impl<D: Database> WithDatabase<D> {
                 return Err(busy(None));
             }
             row.clear().await?;
-            tracing::warn!(
+            log!(
+                warn,
                 "idempotency record in the database cleared, so the function runs again"
             );
         }

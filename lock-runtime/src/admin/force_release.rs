@@ -8,7 +8,7 @@ use crate::key::LockKey;
 use crate::node::NodeError;
 use crate::quorum::force_release::Taken;
 use crate::token::LockOwner;
-use crate::util::fmt::{Rounded, Table, Visible};
+use crate::util::fmt::{Escaped, Rounded, Table};
 
 /// The result of [`LockManager::force_release`](crate::LockManager::force_release). It displays as a table, whose
 /// format can change in any release.
@@ -107,7 +107,7 @@ impl NodeRelease {
 
 impl fmt::Display for ForceRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut key = Visible(self.key.as_str()).to_string();
+        let mut key = Escaped(self.key.as_str()).to_string();
         if self.permit > 0 {
             key = format!("{key} (permit {})", self.permit);
         }

@@ -10,7 +10,7 @@ use crate::error::LastRun;
 use crate::key::LockKey;
 use crate::node::{self, Holder, KeyState, Kind, NodeError, latest};
 use crate::token::LockOwner;
-use crate::util::fmt::{HumanDuration, Rounded, Table, Visible};
+use crate::util::fmt::{Escaped, HumanDuration, Rounded, Table};
 
 /// The result of [`LockManager::inspect`](crate::LockManager::inspect). It displays as a table, whose format can change
 /// in any release.
@@ -444,7 +444,7 @@ impl fmt::Display for Inspection {
         for node in &self.nodes {
             table.push(node.cells());
         }
-        let key = Visible(self.key.as_str());
+        let key = Escaped(self.key.as_str());
         let status = self.status();
         if self.permits.is_empty() {
             writeln!(f, "{key}: {status}")?;

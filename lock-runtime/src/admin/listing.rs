@@ -1,6 +1,6 @@
 //! Lists the locks and jobs under a prefix.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,9 +14,7 @@ use super::permits;
 use crate::database::receipt::Stored;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
-use crate::node::{
-    Deadline, KeyState, NodeError, PermitKeys, RERUNS, RERUNS_LOCK, Scan, permit_of,
-};
+use crate::node::{Deadline, KeyState, NodeError, RERUNS, RERUNS_LOCK, Scan, Scanned, VOTES};
 use crate::quorum::Quorum;
 use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, HumanDuration, Table};
@@ -103,21 +101,14 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
         .nodes()
         .iter()
         .map(|node| deadline.limit(Arc::clone(node).scan(Arc::clone(scan))));
-    let mut found = BTreeSet::new();
+    let mut on_nodes = Scanned::default();
     let mut errors = Vec::new();
-    let mut first_permits = BTreeSet::new();
     for scanned in join_all(scans).await {
-        for key in scanned.iter().flatten() {
-            if permit_of(key).is_some() {
-                first_permits.insert(key.clone());
-            } else {
-                scan.add(&mut found, key);
-            }
-        }
-        errors.push(scanned.err());
+        errors.push(scanned.map(|scanned| on_nodes.merge(scan, scanned)).err());
     }
+    let mut found = on_nodes.locks;
     found.retain(|key| {
-        ![RERUNS, RERUNS_LOCK]
+        ![RERUNS, RERUNS_LOCK, VOTES]
             .map(Some)
             .contains(&key.strip_prefix(&*quorum.prefix))
     });
@@ -150,9 +141,8 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
             if let Some(stored) = receipts.get(&*key.prefixed(&quorum.prefix)) {
                 lock.merge_receipt(stored);
             }
-            let first_permit = || PermitKeys::of(key.prefixed(&quorum.prefix)).key(1);
-            if !first_permits.is_empty() && first_permits.contains(&*first_permit()) {
-                permits::add(quorum, &mut lock, &mut errors).await;
+            if let Some(indexes) = on_nodes.permits.get(&*key.prefixed(&quorum.prefix)) {
+                permits::add(quorum, &mut lock, indexes.iter().copied(), &mut errors).await;
             }
             if has_own_row(&lock) || !lock.permits.is_empty() || lock.permits_error.is_some() {
                 locks.push(lock);

@@ -19,7 +19,7 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{MAX_PERMITS, NodeError};
 use crate::quorum::Quorum;
-use crate::telemetry::report;
+use crate::telemetry::{log, report};
 
 pub use check::{DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 pub use database::{Cleared, WithDatabase};
@@ -70,6 +70,7 @@ async fn inspect_with_permits(quorum: &Arc<Quorum>, key: LockKey) -> Result<Insp
         permits::add(
             &task_quorum,
             &mut with_permits,
+            1..MAX_PERMITS,
             &mut vec![None; task_quorum.nodes().len()],
         )
         .await;
@@ -101,8 +102,12 @@ pub(crate) async fn force_release(
         let responses = task_quorum.force_release(&taken, index, max_ttl).await;
         let reached = responses.iter().filter(|response| response.is_ok()).count();
         report(move || {
-            tracing::debug!(key = taken.as_str(), "force release requested for this key");
-            tracing::warn!(nodes = reached, "lock taken by force");
+            log!(
+                debug,
+                key = taken.as_str(),
+                "force release requested for this key"
+            );
+            log!(warn, nodes = reached, "lock taken by force");
         });
         responses
     };
@@ -145,12 +150,12 @@ pub(crate) async fn clear(
         if result.is_ok() {
             report(move || match what {
                 Clear::LastRun => {
-                    tracing::debug!(key = cleared.as_str(), "cleared this job's last run");
-                    tracing::warn!("last run of a job cleared, so the job runs again");
+                    log!(debug, key = cleared.as_str(), "cleared this job's last run");
+                    log!(warn, "last run of a job cleared, so the job runs again");
                 }
                 Clear::Result => {
-                    tracing::debug!(key = cleared.as_str(), "cleared this key's result");
-                    tracing::warn!("stored result cleared, so the function runs again");
+                    log!(debug, key = cleared.as_str(), "cleared this key's result");
+                    log!(warn, "stored result cleared, so the function runs again");
                 }
             });
         }

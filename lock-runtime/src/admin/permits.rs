@@ -6,21 +6,27 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::inspection::{Inspection, LockStatus, Permit};
-use crate::node::{Holder, KeyState, MAX_PERMITS, NodeError, Pending, PermitKeys};
+use crate::node::{Holder, KeyState, NodeError, Pending, PermitKeys};
 use crate::quorum::Quorum;
 
 /// The number of permits whose holders are read concurrently. Renewals share the connection, so they must not queue
 /// behind too many of these requests.
 const BATCH_SIZE: usize = 64;
 
-/// Adds the permits that are not free to `lock`. One pipeline per node finds the taken permits, and then only their
-/// holders are read.
+/// Adds those of the permits with these `indexes` to `lock` that are not free. One pipeline per node finds the taken
+/// permits, and then only their holders are read.
 ///
 /// Nodes with an error in `failed` are skipped, because every request would wait for them. Nodes that stop responding
 /// here are added to `failed`.
-pub(super) async fn add(quorum: &Quorum, lock: &mut Inspection, failed: &mut [Option<NodeError>]) {
+pub(super) async fn add(
+    quorum: &Quorum,
+    lock: &mut Inspection,
+    indexes: impl Iterator<Item = u16>,
+    failed: &mut [Option<NodeError>],
+) {
+    let indexes: Vec<_> = indexes.collect();
     let keys = PermitKeys::of(lock.key.prefixed(&quorum.prefix));
-    let keys: Arc<[_]> = (1..MAX_PERMITS).map(|index| keys.key(index)).collect();
+    let keys: Arc<[_]> = indexes.iter().map(|index| keys.key(*index)).collect();
     let deadline = quorum.long_deadline();
     let surveys = quorum.ask_all(deadline, |node, position| {
         match &lock.nodes[position].error {
@@ -54,7 +60,7 @@ pub(super) async fn add(quorum: &Quorum, lock: &mut Inspection, failed: &mut [Op
             let status = status(quorum, lock, holders);
             if status != LockStatus::Free {
                 lock.permits.push(Permit {
-                    index: at + 1,
+                    index: indexes[*at].into(),
                     status,
                 });
             }

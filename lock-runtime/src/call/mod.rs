@@ -19,6 +19,8 @@ mod http;
 pub(crate) mod once_per;
 pub(crate) mod outcome;
 mod report;
+#[cfg(feature = "remember")]
+mod request_hash;
 mod shared_keys;
 mod start;
 pub(crate) mod success;

@@ -3,24 +3,21 @@
 //! All three are compared with stored values, so their encodings must never change.
 
 pub(crate) mod result;
-mod without_nones;
 
 use std::sync::Arc;
 
-use ciborium::Value;
 use serde::Serialize;
 
 use super::Remember;
-use super::outcome::codec::fingerprint;
+use super::request_hash::Parameters;
 use crate::manager::LockRequest;
 use crate::options::RedisUse;
-use without_nones::WithoutNones;
 
 /// Collects the template's values and the parameters of one call.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct OncePer {
-    parameters: Vec<Value>,
+    parameters: Parameters,
     /// Why the first parameter that failed to serialize did so.
     request_error: Option<Arc<str>>,
     /// Why the first invalid value cannot be part of the key.
@@ -31,14 +28,11 @@ pub struct OncePer {
 impl OncePer {
     /// Appends a parameter to the request.
     pub fn parameter<T: RequestPart + ?Sized>(&mut self, name: &str, value: &T) {
-        match value.to_value() {
-            Ok(value) => self.parameters.push(value),
-            Err(error) => {
-                let reason = format!(
-                    "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`"
-                );
-                self.request_error.get_or_insert(reason.into());
-            }
+        if let Err(error) = value.append_to(&mut self.parameters) {
+            let reason = format!(
+                "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`"
+            );
+            self.request_error.get_or_insert(reason.into());
         }
     }
 
@@ -60,25 +54,17 @@ impl OncePer {
         self.redis = RedisUse::Unused;
         self
     }
-
-    /// Hashes the parameters like a tuple. Trailing `None`s are left out, so that a function can gain a parameter.
-    fn request_hash(&mut self) -> Result<Box<[u8]>, Arc<str>> {
-        if let Some(error) = self.request_error.take() {
-            return Err(error);
-        }
-        while self.parameters.last().is_some_and(Value::is_null) {
-            self.parameters.pop();
-        }
-        fingerprint(&self.parameters)
-    }
 }
 
 impl LockRequest<Remember> {
     /// Implements the attribute's `once_per`.
     #[doc(hidden)]
-    pub fn for_once_per(mut self, mut once: OncePer) -> Self {
+    pub fn for_once_per(mut self, once: OncePer) -> Self {
         if let Some(remember) = &mut self.options.remember {
-            remember.request_hash = Some(once.request_hash());
+            remember.request_hash = Some(
+                once.request_error
+                    .map_or_else(|| Ok(once.parameters.hash()), Err),
+            );
             remember.key_error = once.key_error;
             remember.is_once_per = true;
         }
@@ -104,17 +90,17 @@ fn string_or_integer(value: &(impl Serialize + ?Sized)) -> Option<String> {
     note = "if the client does not send it, list it in the attribute, as in `ignore = [now, mailer]`"
 )]
 pub trait RequestPart {
-    /// Serializes the parameter without its `None` fields.
+    /// Appends the parameter to the request.
     ///
     /// # Errors
     ///
     /// Returns the serializer's message.
-    fn to_value(&self) -> Result<Value, String>;
+    fn append_to(&self, request: &mut Parameters) -> Result<(), String>;
 }
 
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + ?Sized> RequestPart for T {
-    fn to_value(&self) -> Result<Value, String> {
-        Value::serialized(&WithoutNones(self)).map_err(|error| error.to_string())
+    fn append_to(&self, request: &mut Parameters) -> Result<(), String> {
+        request.push(self)
     }
 }

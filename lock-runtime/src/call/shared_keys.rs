@@ -6,7 +6,7 @@ use crate::error::LockError;
 use crate::manager::ManagerInner;
 use crate::node::is_alias;
 use crate::options::LockOptions;
-use crate::telemetry::SETTING_LINES;
+use crate::telemetry::{SETTING_LINES, log};
 use crate::util::mutex::Locked;
 
 /// The number of entries at which a manager forgets which function used each key. Entries for key templates are kept.
@@ -31,7 +31,8 @@ pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Res
         return Err(LockError::invalid_key(key, reason));
     }
     if SETTING_LINES.may_log(name, "braces").is_some() {
-        tracing::warn!(
+        log!(
+            warn,
             name,
             "a key in braces shares its stored values with the same key without them; use only one of the two"
         );
@@ -65,7 +66,8 @@ pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
     if let Some(other) = others.into_iter().flatten().find(|other| *other != name)
         && SETTING_LINES.may_log(name, "shared result").is_some()
     {
-        tracing::warn!(
+        log!(
+            warn,
             name,
             other,
             "two functions with remember share a key, so one may return the result of the other; give each function its own idempotency key, or give both the same `name` if they do the same work"

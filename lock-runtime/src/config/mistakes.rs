@@ -1,6 +1,7 @@
 //! Detects stray text that env files, editors and templates leave in a setting, such as quotes and comments.
 
 use super::characters::{is_invisible, is_quote};
+use crate::telemetry::log;
 
 /// Pairs of opening and closing quotation marks.
 const QUOTES: [(char, char); 10] = [
@@ -117,7 +118,8 @@ fn between<'a>(value: &'a str, (open, close): (&str, &str)) -> Option<&'a str> {
 /// Logs a warning about a suspicious value. The value is still used unchanged, because running services may depend on
 /// it.
 pub(super) fn warn(setting: &str, reason: &str) {
-    tracing::warn!(
+    log!(
+        warn,
         setting,
         reason,
         "a lock setting looks like a mistake, and is used as it is"

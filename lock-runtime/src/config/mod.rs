@@ -18,7 +18,7 @@ use crate::node::redis::credentials::{Feed, Source};
 use crate::node::redis::{Drivers, NodeServers, RedisNode, ServerConfig, ServerIds};
 use crate::quorum::{Fences, MAX_RESULT_SIZE, Quorum, longest_attempt};
 use crate::runtime::Runtime;
-use crate::telemetry::NodeMeter;
+use crate::telemetry::{NodeMeter, log};
 use crate::util::wall_clock::WallClock;
 
 pub use node_spec::{NodeSpec, memory};
@@ -174,7 +174,8 @@ impl LockManagerBuilder {
             mistakes::warn("LOCK_NODES", mistakes::TEMPLATE);
         }
         if count.is_multiple_of(2) {
-            tracing::warn!(
+            log!(
+                warn,
                 nodes = count,
                 may_fail = (count - 1) / 2,
                 "an even number of lock nodes is no safer than one node less: use 3 (one may fail) or 5 (two may fail), and add or remove only one node per rollout"
@@ -305,7 +306,8 @@ fn log_start(prefix: &str, max_ttl: Duration, nodes: &[ParsedNode]) {
         ParsedNode::Server(server) if server.login.db() == 0 => server.name.to_string(),
         ParsedNode::Server(server) => format!("{}/{}", server.name, server.login.db()),
     });
-    tracing::info!(
+    log!(
+        info,
         version = env!("CARGO_PKG_VERSION"),
         prefix,
         ?max_ttl,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{DatabaseError, Dialect, Session};
 use crate::lease::LeaseInner;
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 use crate::token::LockOwner;
 use crate::util::random::random;
 
@@ -159,7 +159,7 @@ pub(super) async fn sweep(
             Err(error) => {
                 session.rollback().await?;
                 if let Some(left_out) = CALL_LINES.may_log(name, "not swept") {
-                    tracing::warn!(name, %error, left_out, "expired rows of lock_claims_v1 not deleted");
+                    log!(warn, name, %error, left_out, "expired rows of lock_claims_v1 not deleted");
                 }
                 break;
             }

@@ -10,6 +10,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::DatabaseError;
+use crate::telemetry::log;
 
 /// The last statement of each script that begins a body's transaction.
 macro_rules! check_client {
@@ -82,7 +83,7 @@ fn may_come_from_standby(error: &DatabaseError) -> bool {
 
 fn turn_off(error: &DatabaseError) {
     if !IS_OFF.swap(true, Ordering::Relaxed) {
-        tracing::warn!(
+        log!(warn,
             %error,
             "the database rejects client_connection_check_interval, so cancelled calls can use up its connections while a table or row is locked; set statement_timeout below 10 s, and lock_timeout too"
         );

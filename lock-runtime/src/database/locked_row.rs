@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::claimed_rows::sweep;
 use super::ending::standby;
+use super::exposure::{self, ApiRole};
 use super::failure::{Step, refused, to_lock_error};
 use super::limits::{Limits, RowWait, discard_on_timeout};
 use super::receipt::{Stored, split_number};
@@ -102,15 +103,17 @@ impl<S: Session> Row<'_, S> {
         drop(discard_on_timeout(rolled_back, &mut self.session));
     }
 
-    /// Checks the `DELETE` privilege, the only one that locking the row did not need, and then rolls back.
-    pub(crate) async fn check_delete_privilege(mut self) -> Result<(), LockError> {
-        let deleted = self
-            .limits
-            .with_timeout(self.session.query(DELETE_NOTHING, &[]));
-        let deleted = discard_on_timeout(deleted.await, &mut self.session);
-        let deleted = deleted.map_err(|error| to_lock_error(self.key.clone(), Step::Begin, &error));
+    /// Checks the `DELETE` privilege, the only one that locking the row did not need, and then rolls back. Returns the
+    /// roles to which the table is [exposed](exposure).
+    pub(crate) async fn check_privileges(mut self) -> Result<Vec<ApiRole>, LockError> {
+        let roles = self.limits.with_timeout(async {
+            self.session.query(DELETE_NOTHING, &[]).await?;
+            exposure::roles_with_access(&mut self.session).await
+        });
+        let roles = discard_on_timeout(roles.await, &mut self.session);
+        let roles = roles.map_err(|error| to_lock_error(self.key.clone(), Step::Begin, &error));
         self.roll_back().await;
-        deleted.map(drop)
+        roles
     }
 }
 

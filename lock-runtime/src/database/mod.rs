@@ -13,6 +13,7 @@ mod client_check;
 pub(crate) mod drivers;
 mod early_ticks;
 pub(crate) mod ending;
+pub(crate) mod exposure;
 pub(crate) mod failure;
 pub(crate) mod given;
 pub(crate) mod health;
@@ -29,6 +30,8 @@ mod tries;
 
 use std::fmt;
 use std::sync::Arc;
+
+use crate::util::fmt::{Escaped, shortened};
 
 /// A PostgreSQL or SQLite connection pool.
 ///
@@ -223,7 +226,8 @@ impl DatabaseError {
 
 impl fmt::Display for DatabaseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        // A trigger can put any text into the message.
+        Escaped(&shortened(&self.message)).fmt(f)
     }
 }
 

@@ -122,6 +122,20 @@ pub(super) static FIND_STALLED_COMMIT: LazyLock<String> =
 pub(super) static LACKS_POLICY: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/postgres/lacks_policy.sql"), &[]));
 
+pub(super) static HAS_ACCESS: LazyLock<String> =
+    LazyLock::new(|| expand(include_str!("sql/postgres/has_access.sql"), &[]));
+
+pub(super) static OWN_PRIVILEGES: LazyLock<String> =
+    LazyLock::new(|| expand(include_str!("sql/postgres/own_privileges.sql"), &[]));
+
+pub(super) const HAS_ROW_SECURITY: &str =
+    "SELECT '-'::bytea FROM pg_class WHERE oid = 'lock_claims_v1'::regclass AND relrowsecurity";
+
+/// Begins a transaction that creates the table or changes its privileges. It takes an advisory lock, because both can
+/// fail if two sessions do them concurrently. The lock id is arbitrary.
+pub(super) const BEGIN_TABLE_CHANGE: &str =
+    "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock(7815265382174950001)";
+
 /// Tests a connection, and returns no row.
 pub(super) const PING: &str = "SELECT CAST(NULL AS bytea) WHERE 1 = 0";
 

@@ -1,10 +1,11 @@
-//! Formats error messages, with or without the lock key.
+//! Formats error messages, with or without the lock key. [`redact`](super::redact) must know the words around each key.
 
 use std::fmt;
 
-use super::{AlreadyInstalled, ConfigError, Listed, LockError, ReleaseError};
+use super::redact::can_follow_key;
+use super::{AlreadyInstalled, ConfigError, Listed, LockError, NodeVote, ReleaseError};
 use crate::key::LockKey;
-use crate::util::fmt::{HumanDuration, Rounded, Visible};
+use crate::util::fmt::{Escaped, HumanDuration, Rounded};
 
 impl LockError {
     fn describe(&self, f: &mut fmt::Formatter<'_>, key: Option<&LockKey>) -> fmt::Result {
@@ -41,7 +42,7 @@ impl LockError {
                 let due_in = HumanDuration(*due_in);
                 write!(f, "{lock} is not due: the job may run in {due_in}")
             }
-            Self::NoQuorum { reason, votes, .. } => write!(f, "{lock:#} {reason}{}", Listed(votes)),
+            Self::NoQuorum { reason, votes, .. } => lock.without_quorum(f, reason, votes),
             Self::Lost {
                 elapsed,
                 reason,
@@ -180,11 +181,28 @@ impl fmt::Display for Redacted<'_, ReleaseError> {
 /// Names the lock in a message, by its key or as "the lock". `{:#}` omits the article, as in "lock not acquired".
 struct Subject<'a>(Option<&'a LockKey>);
 
+impl Subject<'_> {
+    /// Most reasons continue the sentence, as in "lock not acquired". The others need words between them and the key.
+    fn without_quorum(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        reason: &str,
+        votes: &[NodeVote],
+    ) -> fmt::Result {
+        let link = if can_follow_key(reason) {
+            ""
+        } else {
+            "is not available: "
+        };
+        write!(f, "{self:#} {link}{reason}{}", Listed(votes))
+    }
+}
+
 impl fmt::Display for Subject<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             // Replace backticks in the key, because `without_keys` treats the next backtick as the key's end.
-            Some(key) => write!(f, "lock `{}`", Visible(&key.as_str().replace('`', "'"))),
+            Some(key) => write!(f, "lock `{}`", Escaped(&key.as_str().replace('`', "'"))),
             None if f.alternate() => f.write_str("lock"),
             None => f.write_str("the lock"),
         }

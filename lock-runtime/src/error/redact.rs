@@ -5,17 +5,49 @@
 use std::any::Any;
 
 use crate::key::LockKey;
+use crate::util::fmt::shortened;
 
-/// Removes the keys from any of this crate's error messages within `text`. Also removes the `own` keys wherever they
-/// appear, unless they could be an ordinary word, a number or punctuation.
+/// The words that follow ``lock `key` `` in this crate's messages.
+const AFTER_KEY: [&str; 23] = [
+    "cannot commit: ",
+    "did not pass its point of no return",
+    "had expired before it was released",
+    "has a result that ",
+    "has an unreadable record: ",
+    "has no answer, ",
+    "has no confirmed ",
+    "has no mark, ",
+    "is busy: held by ",
+    "is in doubt: ",
+    "is not available: ",
+    "is not due: ",
+    "is not needed: ",
+    "may stay in doubt, ",
+    "may still be in doubt, ",
+    "not acquired",
+    "not confirmed by ",
+    "not listed: ",
+    "not renewed by ",
+    "was already ",
+    "was lost after ",
+    "was not cleared: ",
+    "was rolled back: ",
+];
+
+/// Prepares the text of an error or a panic for a log line. It removes the keys from any of this crate's messages within
+/// `text`, and limits its length. It also removes the `own` keys wherever they appear, unless they could be an ordinary
+/// word, a number or punctuation.
 pub(crate) fn without_keys<'a>(text: &str, own: impl IntoIterator<Item = &'a LockKey>) -> String {
     let mut clean = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("lock ") {
         clean.push_str(before);
-        let (words, after) = if let Some(key) = after.strip_prefix('`') {
-            ("lock", key.split_once('`').map_or("", |(_, after)| after))
-        } else if let Some(after) = after.strip_prefix("key ").and_then(after_quoted) {
+        let quoted_key = after
+            .strip_prefix("key ")
+            .filter(|_| before.ends_with("invalid "));
+        let (words, after) = if let Some(after) = after_own_key(before, after) {
+            ("lock", after)
+        } else if let Some(after) = quoted_key.and_then(after_quoted) {
             ("lock key", after.trim_start_matches('…'))
         } else {
             ("lock ", after)
@@ -24,12 +56,36 @@ pub(crate) fn without_keys<'a>(text: &str, own: impl IntoIterator<Item = &'a Loc
         rest = after;
     }
     clean.push_str(rest);
-    own.into_iter()
+
+    let clean = own
+        .into_iter()
         .map(LockKey::as_str)
         .filter(|key| {
             key.contains(char::is_alphanumeric) && !key.chars().all(char::is_alphanumeric)
         })
-        .fold(clean, |text, key| text.replace(key, "…"))
+        .fold(clean, |text, key| text.replace(key, "…"));
+    shortened(&clean).into_owned()
+}
+
+/// Takes the text around the word `lock`. If that is a part of one of this crate's messages, returns what follows the key.
+fn after_own_key<'a>(before: &str, after: &'a str) -> Option<&'a str> {
+    let Some((_, rest)) = after.strip_prefix('`')?.split_once('`') else {
+        // This may be one of our messages that was cut off within its key.
+        return (!before.ends_with(char::is_alphanumeric)).then_some("");
+    };
+    let is_invalid = matches!(
+        before.rsplitn(4, ' ').collect::<Vec<_>>()[..],
+        ["", "for", _, start] if start.ends_with("invalid")
+    );
+    let is_own = is_invalid
+        || before.ends_with("this task already holds ")
+        || rest.strip_prefix(' ').is_some_and(can_follow_key);
+    is_own.then_some(rest)
+}
+
+/// Whether [`without_keys`] recognizes a message in which this text follows the key.
+pub(super) fn can_follow_key(text: &str) -> bool {
+    AFTER_KEY.iter().any(|words| text.starts_with(words))
 }
 
 /// Skips the quoted string at the start of `text` and returns the rest, or `None` if there is no opening quote.
@@ -58,3 +114,6 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
         .or_else(|| panic.downcast_ref::<&str>().copied());
     format!("panicked: {}", text.unwrap_or("no message"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use crate::lease::LeaseInner;
 use crate::lease::job_run::BodyEnd;
 use crate::quorum::Schedule;
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 use crate::util::fmt::Utc;
 use crate::util::wall_clock::{after, span};
 
@@ -26,9 +26,9 @@ pub(super) fn started(lease: &LeaseInner) {
     }
     let name = lease.options.name;
     if logs_at_info(lease) {
-        tracing::info!(name, due = %due_text(lease), reason = reason(lease), "job started");
+        log!(info, name, due = %due_text(lease), reason = reason(lease), "job started");
     } else {
-        tracing::debug!(name, due = %due_text(lease), reason = reason(lease), "job started");
+        log!(debug, name, due = %due_text(lease), reason = reason(lease), "job started");
     }
 }
 
@@ -60,9 +60,9 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     let took = lease.run_time();
     let (inner_ran, inner_skipped) = lease.inner_jobs.counts();
     if logs_at_info(lease) {
-        tracing::info!(name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
+        log!(info, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
     } else {
-        tracing::debug!(name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
+        log!(debug, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
     }
     // A job with `every` has no due time to miss, and its next run continues the work.
     let is_periodic = matches!(lease.options.schedule, Some(Schedule::Every(_)));
@@ -70,7 +70,7 @@ pub(super) fn succeeded(lease: &LeaseInner) {
         && !is_periodic
         && let Some(left_out) = CALL_LINES.may_log(name, "ok after shutdown")
     {
-        tracing::warn!(
+        log!(warn,
             name,
             due = %due_text(lease),
             left_out,
@@ -105,16 +105,16 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
         // Only the caller has the job's own error.
         stopped_for_shutdown(lease, outcome);
     } else if lost_its_repeat && body == BodyEnd::Cancelled {
-        tracing::warn!(
+        log!(warn,
             name,
             due = %due_text(lease),
             ?took,
             "job cancelled, because repeat was dropped; spawn repeat, and call shutdown before the process exits"
         );
     } else if logs_at_info(lease) {
-        tracing::info!(name, due = %due_text(lease), ?took, outcome, "job ended without success");
+        log!(info, name, due = %due_text(lease), ?took, outcome, "job ended without success");
     } else {
-        tracing::debug!(name, due = %due_text(lease), ?took, outcome, "job ended without success");
+        log!(debug, name, due = %due_text(lease), ?took, outcome, "job ended without success");
     }
 }
 
@@ -129,9 +129,9 @@ pub(super) fn was_stopped_for_shutdown(lease: &LeaseInner) -> bool {
 pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
     let name = lease.options.name;
     if can_start_elsewhere(lease) {
-        tracing::info!(name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
+        log!(info, name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
     } else {
-        tracing::error!(
+        log!(error,
             name,
             due = %due_text(lease),
             error,

@@ -8,7 +8,7 @@ use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
 use crate::options::{LockOptions, check_unit};
 use crate::quorum::Schedule;
-use crate::telemetry::{CALL_LINES, SETTING_LINES};
+use crate::telemetry::{CALL_LINES, SETTING_LINES, log};
 use crate::util::fmt::HumanDuration;
 use crate::util::mutex::Locked;
 
@@ -25,7 +25,8 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
     if matches!(options.schedule, Some(Schedule::Tick(tick)) if tick.is_from_clock)
         && SETTING_LINES.may_log(name, "clock").is_some()
     {
-        tracing::warn!(
+        log!(
+            warn,
             name,
             "tick looks like the current time, so each replica runs the job; pass the due time, or use cron"
         );
@@ -75,7 +76,8 @@ pub(super) fn check_record(
     }
     check_unit(options, &last)?;
     if !has_other_schedule && let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
-        tracing::warn!(
+        log!(
+            warn,
             name,
             left_out,
             "tick skipped: the job has succeeded for a later one"
@@ -91,7 +93,8 @@ pub(super) fn check_repeated_inner_job(options: &LockOptions) {
     if let Some(outer) = InnerJobs::note_repetition(options)
         && SETTING_LINES.may_log(name, "repeated inside").is_some()
     {
-        tracing::warn!(
+        log!(
+            warn,
             name,
             outer,
             "inner job skipped, because this run has just completed the same key and tick; put the item's id into the key, or call a shared step only once"
@@ -135,7 +138,8 @@ fn log_other_schedule(
         .is_some()
     {
         let job = describe(options);
-        tracing::info!(
+        log!(
+            info,
             job,
             other,
             "the last run had another schedule: either the schedule has changed, or this job and another one share a key"
@@ -157,7 +161,8 @@ fn warn_of_shared_key(options: &LockOptions, other: &str) {
         // The cause is known, so suppress the line that offers two.
         let _ = SETTING_LINES.may_log(options.name, "other schedule");
         let job = describe(options);
-        tracing::warn!(
+        log!(
+            warn,
             job,
             other,
             "two jobs share a key, so one of them may never run; give each job its own key, but keep the key if both are the same job, or it runs twice"

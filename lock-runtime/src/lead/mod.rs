@@ -20,7 +20,7 @@ use crate::lease::Lease;
 use crate::manager::{LockManager, LockRequest};
 use crate::options::Role;
 use crate::quorum::Origin;
-use crate::telemetry::CallMetrics;
+use crate::telemetry::{CallMetrics, log};
 use crate::util::time::Backoff;
 
 pub use restart::{Restartable, RestartingLead};
@@ -220,7 +220,8 @@ impl Lead {
 
     /// Runs the task for one term. Returns `None` if a shutdown cancels it.
     async fn serve<T>(&self, task: impl Future<Output = T>) -> Option<T> {
-        tracing::info!(
+        log!(
+            info,
             name = self.request.options.name,
             "this process is the leader"
         );
@@ -247,7 +248,8 @@ impl Lead {
     /// Warns that the leader's task has ended, except during a shutdown, when that is expected.
     fn log_end(&self, outcome: &'static str) {
         if self.locks.inner.quorum.lifecycle.is_open() {
-            tracing::warn!(
+            log!(
+                warn,
                 name = self.request.options.name,
                 outcome,
                 "the task of the leader has ended, so this process no longer stands by"

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use super::{Lease, LeaseInner, current};
 use crate::error::LockError;
-use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, report};
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log, report};
 
 /// The state of a lease's point of no return.
 #[derive(Debug, Default)]
@@ -165,7 +165,8 @@ impl LeaseInner {
     fn warn_of_mark_in_redis(&self) {
         let name = self.options.name;
         if self.options.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
-            tracing::warn!(
+            log!(
+                warn,
                 name,
                 "with `transaction`, the in-doubt marker of a point of no return is only in Redis; use `database` without `transaction`"
             );
@@ -181,7 +182,7 @@ impl LeaseInner {
         let name = self.options.name;
         self.metrics.result(ResultOutcome::InDoubt);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {
-            report(move || tracing::error!(name, reason, left_out, "key in doubt"));
+            report(move || log!(error, name, reason, left_out, "key in doubt"));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::LeaseInner;
 use crate::quorum::Schedule;
-use crate::telemetry::{STUCK_LINES, report};
+use crate::telemetry::{STUCK_LINES, log, report};
 
 impl LeaseInner {
     /// How long the body of this job has been running.
@@ -30,7 +30,8 @@ impl LeaseInner {
             // Read the clock here, because the renewing thread only gets an estimate of a user's clock.
             let is_overdue = next_due.is_none_or(|due| wall_clock.now() > due);
             if is_overdue && let Some(left_out) = STUCK_LINES.may_log(name, "own run") {
-                tracing::warn!(
+                log!(
+                    warn,
                     name,
                     ?elapsed,
                     left_out,

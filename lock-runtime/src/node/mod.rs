@@ -12,7 +12,6 @@ mod scanned;
 mod stored;
 pub(crate) mod watch;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -34,10 +33,11 @@ pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::server_error::{ServerError, ServerErrorKind};
 /// The key naming rules. All kinds of node share them, so an in-memory test rejects the same keys as production.
 pub(crate) use redis::keys::{
-    MAX_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, is_alias, permit_of, reserved,
+    MAX_PERMITS, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, VOTES, is_alias, permit_of, reserved,
 };
 pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
+pub(crate) use scanned::Scanned;
 pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };
@@ -157,12 +157,9 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
-    /// Lists the keys that match the [`Scan`] and have a lock, a last-run record or an in-doubt marker, without
-    /// changing anything. If a lock has a permit other than 0 in use, the list also includes the key of its permit 1.
-    fn scan(
-        self: Arc<Self>,
-        _: Arc<Scan>,
-    ) -> BoxFuture<'static, Result<BTreeSet<String>, NodeError>> {
+    /// Lists the keys that match the [`Scan`] and have a lock, a permit, a last-run record or an in-doubt marker, without
+    /// changing anything.
+    fn scan(self: Arc<Self>, _: Arc<Scan>) -> BoxFuture<'static, Result<Scanned, NodeError>> {
         Box::pin(ready(Err(NodeError::unusable("it cannot list its keys"))))
     }
 

@@ -1,15 +1,16 @@
 //! Collects the results of a [`Scan`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Scan;
-use super::redis::keys::{PermitKeys, locks_of, permit_of};
+use super::redis::keys::{locks_of, permit_of};
 
-/// The lock keys that a scan of one node has found so far.
+/// The lock keys that a scan has found so far.
 #[derive(Default)]
-pub(super) struct Scanned {
-    pub(super) locks: BTreeSet<String>,
-    with_permits: BTreeSet<String>,
+pub(crate) struct Scanned {
+    pub(crate) locks: BTreeSet<String>,
+    /// The indexes of the permits other than 0, by lock key.
+    pub(crate) permits: BTreeMap<String, BTreeSet<u16>>,
 }
 
 impl Scanned {
@@ -18,16 +19,31 @@ impl Scanned {
     pub(super) fn add_locks_of(&mut self, scan: &Scan, key: &str) {
         for lock in locks_of(key) {
             scan.add(&mut self.locks, lock);
-            if permit_of(key).is_some() {
-                scan.add(&mut self.with_permits, lock);
+            if let Some((_, index)) = permit_of(key) {
+                self.add_permits(scan, lock, [index]);
             }
         }
     }
 
-    /// Returns the lock keys, plus the key of permit 1 for each lock where the scan found a permit other than 0.
-    pub(super) fn into_keys(self) -> BTreeSet<String> {
-        let first = |lock: String| PermitKeys::of(lock.into()).key(1).to_string();
-        let permits = self.with_permits.into_iter().map(first);
-        self.locks.into_iter().chain(permits).collect()
+    /// Adds what the scan has found on another node.
+    pub(crate) fn merge(&mut self, scan: &Scan, other: Self) {
+        for lock in other.locks {
+            scan.add(&mut self.locks, &lock);
+        }
+        for (lock, indexes) in other.permits {
+            self.add_permits(scan, &lock, indexes);
+        }
+    }
+
+    fn add_permits(&mut self, scan: &Scan, lock: &str, indexes: impl IntoIterator<Item = u16>) {
+        if self.locks.contains(lock) {
+            self.permits
+                .entry(lock.to_owned())
+                .or_default()
+                .extend(indexes);
+        }
+        if self.permits.len() > scan.limit {
+            self.permits.pop_last();
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::error::LockError;
 use crate::key::LockKey;
 
 /// The maximum number of locks that a manager holds or waits for.
-pub(super) const MAX_LOCKS: usize = 500_000;
+pub(crate) const MAX_LOCKS: usize = 500_000;
 
 /// Returns how many renewals, and separately how many releases, may be in flight to one node. The limit is sized for a
 /// node that executes 4,000 requests per second, within fixed bounds. Without it, a burst would make healthy

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::Quorum;
 use crate::node::{Deadline, FIRST_CONNECTION_TIMEOUT, NodeError, VotingState};
-use crate::telemetry::report;
+use crate::telemetry::{log, report};
 
 /// Signals the end of startup, which is when the channel's sender is dropped. The default value has already finished.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +103,12 @@ pub(super) async fn bootstrap(quorum: &Quorum) -> bool {
                 new_before = Some(new);
                 continue;
             }
-            report(|| tracing::info!("the lock nodes are new, and their votes count from now on"));
+            report(|| {
+                log!(
+                    info,
+                    "the lock nodes are new, and their votes count from now on"
+                );
+            });
             let deadline = quorum.deadline();
             let granted = quorum.ask_all(deadline, |node, position| {
                 node.grant_vote(Arc::clone(&new[position]), deadline)

@@ -4,10 +4,11 @@
 //! calls them. The thread that renews locks only queues its reports, and a dedicated thread runs them. All other
 //! threads run their reports immediately.
 
+use super::contain_panic;
+use super::log;
 use crate::util::mutex::Locked;
 use std::cell::Cell;
 use std::mem;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -118,16 +119,14 @@ impl Reporter {
             let (reports, dropped) = self.next();
             for report in reports {
                 // Ignore a panic, which the panic hook has already reported.
-                let _ = catch_unwind(AssertUnwindSafe(report));
+                contain_panic(report);
             }
             if dropped > 0 {
-                let warn = || {
-                    tracing::warn!(
-                        dropped,
-                        "log lines and metrics of locks were dropped, because the log writer or the metrics recorder is too slow"
-                    );
-                };
-                let _ = catch_unwind(AssertUnwindSafe(warn));
+                log!(
+                    warn,
+                    dropped,
+                    "log lines and metrics of locks were dropped, because the log writer or the metrics recorder is too slow"
+                );
             }
             thread::sleep(BATCH_INTERVAL);
         }

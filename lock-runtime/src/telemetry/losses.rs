@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::log;
 use super::{CALL_LINES, CallMetrics, Counters, Loss, report};
 
 #[cfg(test)]
@@ -54,7 +55,8 @@ impl CallLosses {
         let name = self.name;
         if let Some(left_out) = CALL_LINES.may_log(name, "vanished") {
             report(move || {
-                tracing::error!(
+                log!(
+                    error,
                     name,
                     left_out,
                     "lock vanished from Redis while its function ran, so another holder may have run too; look for a flush, an eviction, a failover, a restart, or a command of your application on the same key"

@@ -1,6 +1,7 @@
 //! Logs, metrics and spans.
 
 mod labels;
+mod log_line;
 mod log_thread;
 mod log_throttle;
 mod losses;
@@ -21,6 +22,7 @@ pub(crate) use labels::{
     AcquisitionOutcome, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
     ResultOutcome, TransactionOutcome,
 };
+pub(crate) use log_line::{contain_panic, log};
 pub(crate) use log_thread::{
     flush_reports, is_renewing_thread, queue_reports_on_this_thread, report,
 };

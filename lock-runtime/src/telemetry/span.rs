@@ -1,7 +1,8 @@
 //! The tracing span of a guarded call, which covers acquiring the lock, running the body and waiting for the release.
 //! It records the call's outcome.
 //!
-//! If no subscriber is interested, there is no span.
+//! If no subscriber is interested, there is no span. A subscriber can log a line when a span is opened, entered, left or
+//! closed, so each of these steps contains its panic.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -11,11 +12,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::field::{Empty, display};
-use tracing::span::{Entered, Span};
+use tracing::span::Span;
 use tracing::subscriber::NoSubscriber;
 
-use super::AcquisitionOutcome;
+use super::{AcquisitionOutcome, contain_panic};
 use crate::key::LockKey;
+use crate::util::fmt::Escaped;
 use crate::util::time;
 
 /// Whether a tracing subscriber is active. Without one, tracing forwards its events to the `log` crate.
@@ -42,21 +44,26 @@ impl CallSpan {
         if !has_subscriber() {
             return Self(None);
         }
-        let span = tracing::info_span!(
-            target: "lock_runtime",
-            "distributed_lock",
-            name,
-            key = Empty,
-            wait_ms = Empty,
-            hold_ms = Empty,
-            attempts = Empty,
-            outcome = Empty,
-        );
-        if span.is_disabled() {
+        let open = || {
+            tracing::info_span!(
+                target: "lock_runtime",
+                "distributed_lock",
+                name,
+                key = Empty,
+                wait_ms = Empty,
+                hold_ms = Empty,
+                attempts = Empty,
+                outcome = Empty,
+            )
+        };
+        let Some(span) = contain_panic(open).filter(|span| !span.is_disabled()) else {
             return Self(None);
-        }
+        };
         if tracing::enabled!(target: "lock_runtime", tracing::Level::DEBUG) {
-            let keys: Vec<_> = keys.iter().map(LockKey::to_string).collect();
+            let keys: Vec<_> = keys
+                .iter()
+                .map(|key| Escaped(key.as_str()).to_string())
+                .collect();
             span.record("key", display(keys.join(", ")));
         }
         Self(Some(Arc::new(OpenSpan {
@@ -68,8 +75,10 @@ impl CallSpan {
     }
 
     /// Enters the span until the returned guard is dropped.
-    pub(crate) fn enter(&self) -> Option<Entered<'_>> {
-        self.0.as_ref().map(|open| open.span.enter())
+    pub(crate) fn enter(&self) -> Option<Inside<'_>> {
+        let span = &self.0.as_ref()?.span;
+        contain_panic(|| span.with_subscriber(|(id, subscriber)| subscriber.enter(id)));
+        Some(Inside(span))
     }
 
     /// Enters the span for each poll of the future.
@@ -104,6 +113,19 @@ impl CallSpan {
     }
 }
 
+/// Leaves the span when dropped. Unlike tracing's own guard, it also does so after a panic while entering, which would
+/// otherwise leave this thread in the span.
+pub(crate) struct Inside<'a>(&'a Span);
+
+impl Drop for Inside<'_> {
+    fn drop(&mut self) {
+        contain_panic(|| {
+            self.0
+                .with_subscriber(|(id, subscriber)| subscriber.exit(id))
+        });
+    }
+}
+
 impl OpenSpan {
     fn end(&self, outcome: &'static str) {
         if self.has_ended.swap(true, Ordering::Relaxed) {
@@ -125,6 +147,8 @@ impl Drop for OpenSpan {
         } else {
             AcquisitionOutcome::Cancelled.label()
         });
+        let span = std::mem::replace(&mut self.span, Span::none());
+        contain_panic(|| drop(span));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Formatting helpers for messages and reports.
 
+use std::borrow::Cow;
 use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, iter};
@@ -75,17 +76,41 @@ impl fmt::Display for Visible<'_> {
     }
 }
 
-/// Displays a string with invisible characters and backslashes escaped as in a Rust literal, so that keys that differ
-/// in them can be told apart.
+/// Displays a string unchanged if all its characters are visible, so that it can be copied. Otherwise, its invisible
+/// characters and backslashes are escaped as in a Rust literal, so that it cannot corrupt a terminal or forge a log line.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Escaped<'a>(pub(crate) &'a str);
+pub struct Escaped<'a>(pub &'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|character| match character {
-            '"' | '\'' => write!(f, "{character}"),
-            _ => write!(f, "{}", character.escape_debug()),
+        if self.0.chars().all(is_visible) {
+            return f.write_str(self.0);
+        }
+        self.0.chars().try_for_each(|character| {
+            if is_visible(character) && character != '\\' {
+                write!(f, "{character}")
+            } else {
+                write!(f, "{}", character.escape_debug())
+            }
         })
+    }
+}
+
+fn is_visible(character: char) -> bool {
+    if character.is_ascii() {
+        return !character.is_ascii_control();
+    }
+    // `escape_debug` keeps a combining mark only if it follows another character.
+    let after_letter = String::from_iter(['a', character]);
+    after_letter.escape_debug().eq(after_letter.chars())
+}
+
+/// Cuts off the end of an error's text if it is too long for a log line.
+pub(crate) fn shortened(text: &str) -> Cow<'_, str> {
+    const MAX_CHARS: usize = 4096;
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{}… ({} more bytes)", &text[..end], text.len() - end).into(),
+        None => text.into(),
     }
 }
 
@@ -171,6 +196,15 @@ mod tests {
         ] {
             assert_eq!(Visible(text).to_string(), shown);
         }
+    }
+
+    #[test]
+    fn only_a_string_with_invisible_characters_is_escaped() {
+        for text in [r"user:CORP\ann", "user:कुमार", "e\u{301} \"ключ's\""] {
+            assert_eq!(Escaped(text).to_string(), text);
+        }
+        let shown = Escaped("कु\\\n\x1b\u{202e}\u{a0}").to_string();
+        assert_eq!(shown, r"कु\\\n\u{1b}\u{202e}\u{a0}");
     }
 
     #[test]

@@ -7,5 +7,6 @@ mod braces;
 mod dropped_manager;
 mod error_sources;
 mod http_responses;
+mod logger;
 mod nesting;
 mod not_configured;

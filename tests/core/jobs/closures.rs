@@ -133,3 +133,33 @@ async fn the_key_of_an_inner_error_stays_out_of_the_log() {
         assert!(line.starts_with("DEBUG"), "{line}");
     }
 }
+
+#[distributed_lock(key = "tenant:{tenant}", cron = "* * * * *", max_hold = "10s")]
+async fn succeeds_for_tenant_20(tenant: u8) -> anyhow::Result<()> {
+    anyhow::ensure!(tenant == 20, "this tenant always fails");
+    work().await;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_after_twenty_failing_ones_runs_in_every_period() {
+    spawn(pod().repeat(|| async {
+        for tenant in 0..=20 {
+            succeeds_for_tenant_20(tenant).await?;
+        }
+        anyhow::Ok(())
+    }));
+    until("01 00:20").await;
+    let expected: Vec<_> = (0..20).map(|minute| format!("01 00:{minute:02}")).collect();
+    assert_eq!(begun(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closure_that_fails_before_any_job_backs_off() {
+    spawn(pod().repeat(|| async {
+        SUCCESSES.set(SUCCESSES.get() + 1);
+        Err::<(), _>("no list of tenants")
+    }));
+    until("01 00:10").await;
+    assert!((60..600).contains(&SUCCESSES.get()), "{}", SUCCESSES.get());
+}

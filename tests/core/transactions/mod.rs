@@ -6,6 +6,7 @@ mod client_check;
 mod client_key;
 mod durability;
 mod early_end;
+mod exposure;
 mod failed_commit;
 mod faulty;
 mod idempotency_key;

@@ -125,7 +125,7 @@ async fn a_long_value_is_shortened() {
 
 /// A key may contain the input of a user, and that may contain control characters for the terminal.
 #[tokio::test]
-async fn control_characters_in_a_key_are_replaced() {
+async fn control_characters_in_a_key_are_escaped() {
     let locks = LockManager::in_memory();
     let key = "order:\x1b[2J\n7";
     let held = locks
@@ -146,7 +146,7 @@ async fn control_characters_in_a_key_are_replaced() {
     ];
     for text in texts {
         let first = text.lines().next().expect("the text has a line");
-        assert!(first.contains("order:?[2J?7"), "{text}");
+        assert!(first.contains(r"order:\u{1b}[2J\n7"), "{text}");
     }
     assert_eq!(inspect(&locks, key).await.key.as_str(), key);
     drop(held);

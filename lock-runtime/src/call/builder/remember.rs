@@ -8,9 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Finish;
-use crate::call::outcome::codec::{Storable, fingerprint};
+use crate::call::outcome::codec::Storable;
 use crate::call::outcome::table::results_in;
 use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
+use crate::call::request_hash;
 use crate::call::success::JobResult;
 use crate::call::{Guard, running_lease};
 use crate::database::SharedDatabase;
@@ -121,7 +122,7 @@ impl<C> LockRequest<Remember<C>> {
     #[doc(alias = "fingerprint")]
     pub fn request(mut self, request: &(impl Serialize + ?Sized)) -> Self {
         if let Some(remember) = &mut self.options.remember {
-            remember.request_hash = Some(fingerprint(request));
+            remember.request_hash = Some(request_hash::of(request));
         }
         self
     }

@@ -14,7 +14,7 @@ use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::options::Storage;
-use crate::telemetry::{CALL_LINES, ResultOutcome};
+use crate::telemetry::{CALL_LINES, ResultOutcome, log};
 
 /// The `Outcome` for a call with `database` but no `transaction`. It owns a handle to the pool.
 #[derive(Debug)]
@@ -79,7 +79,8 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
         if self.0.has_replaced_mark() {
             lease.metrics.result(ResultOutcome::ReplacedMark);
             if let Some(left_out) = CALL_LINES.may_log(name, "replaced mark") {
-                tracing::warn!(
+                log!(
+                    warn,
                     name,
                     left_out,
                     "a result has replaced the in-doubt marker of an earlier call, although its function has not reached its point of no return"
@@ -110,7 +111,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
         if let Some(reason) = reason
             && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
         {
-            tracing::error!(name, reason, left_out, "result not stored");
+            log!(error, name, reason, left_out, "result not stored");
         }
         Ok(success)
     }

@@ -20,7 +20,7 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::options::Storage;
-use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES};
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log};
 
 /// The `Outcome` for a call with `transaction`. It holds the call's `database` and `isolation` arguments.
 #[derive(Debug)]
@@ -85,7 +85,8 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                 Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
                 Claimed::Done(Done::Run(run)) => {
                     if let Some(left_out) = CALL_LINES.may_log(name, "receipt") {
-                        tracing::warn!(
+                        log!(
+                            warn,
                             name,
                             left_out,
                             "job skipped: Redis has no record of its run, but the database has an idempotency record"
@@ -172,7 +173,8 @@ fn log_missing_record(lease: &LeaseInner) {
     };
     if let Some(outer) = enclosing().find(|outer| outer.remember.is_some()) {
         if SETTING_LINES.may_log(name, "inside remember").is_some() {
-            tracing::warn!(
+            log!(
+                warn,
                 name,
                 outer = outer.name,
                 "a transaction runs inside a function with remember, which gets no idempotency record and may repeat it; move `transaction` there"
@@ -181,7 +183,8 @@ fn log_missing_record(lease: &LeaseInner) {
     } else if let Some(outer) = enclosing().find(|outer| outer.is_job())
         && SETTING_LINES.may_log(name, "inside job").is_some()
     {
-        tracing::info!(
+        log!(
+            info,
             name,
             outer = outer.name,
             "a transaction runs inside a job, so a retry of the job repeats it; make its work idempotent, or give it a `tick` that identifies the job's run"

@@ -11,7 +11,7 @@ use crate::database::limits::{Limits, discard_on_timeout};
 use crate::database::{DatabaseError, Dialect, Session, receipt};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
-use crate::telemetry::{CALL_LINES, Loss};
+use crate::telemetry::{CALL_LINES, Loss, log};
 
 /// Verifies the claim, writes the idempotency record if the call has one, and commits. With `remember`, `json` is the
 /// serialized result or the reason it cannot be stored. If that result is a decline, only the record commits.
@@ -154,7 +154,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
         && let Some(left_out) = CALL_LINES.may_log(name, "paused")
     {
         let error = add_idle_timeout_hint(lease, error);
-        tracing::warn!(name, %error, left_out, "transaction ended by the database");
+        log!(warn, name, %error, left_out, "transaction ended by the database");
     }
     Rollback::NotCommitted
 }

@@ -9,7 +9,7 @@ use crate::database::receipt::{Mark, Stored, split_number};
 use crate::database::statements::PROBE_TRANSACTION;
 use crate::database::{DatabaseError, Dialect, Session};
 use crate::lease::LeaseInner;
-use crate::telemetry::CALL_LINES;
+use crate::telemetry::{CALL_LINES, log};
 
 /// Returns whether a body with `remember` has definitely ended its PostgreSQL transaction.
 ///
@@ -51,7 +51,7 @@ pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner
         Ok(()) => lease.report_doubt("the function has ended its transaction early"),
         Err(error) => {
             if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
-                tracing::error!(name, %error, left_out, "transaction ended early, and a retry may repeat its work");
+                log!(error, name, %error, left_out, "transaction ended early, and a retry may repeat its work");
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, StoredValue};
 use crate::options::LockOptions;
 use crate::quorum::{CatchUpWindow, NotAcquired, Schedule};
+use crate::telemetry::log;
 use crate::util::fmt::Utc;
 use crate::util::time::Backoff;
 use crate::util::wall_clock::{after, span};
@@ -112,7 +113,7 @@ impl Plan {
         if let Some(request) = self.manager.reruns.of(key)
             && self.seen_rerun_id.replace(request.id) != Some(request.id)
         {
-            tracing::info!(name, "an operator has asked for a run");
+            log!(info, name, "an operator has asked for a run");
             (self.pause, self.failures) = (None, None);
         }
     }
@@ -283,7 +284,7 @@ impl Plan {
         if log::was_stopped_for_shutdown(lease) {
             log::stopped_for_shutdown(lease, error);
         } else {
-            tracing::error!(name, error, attempt, attempts, retry, "job failed");
+            log!(error, name, error, attempt, attempts, retry, "job failed");
         }
         let (until, wake) = match schedule {
             // After the last attempt, pause until slightly past the end of the window, because the monotonic clock and
@@ -352,7 +353,7 @@ impl Plan {
         let timetable = report.options.timetable();
         let then = timetable.and_then(|it| it.calendar.next(next));
         let then = then.map(|then| tracing::field::display(Utc(then)));
-        tracing::info!(name = report.options.name, next = %Utc(next), then, "job scheduled");
+        log!(info, name = report.options.name, next = %Utc(next), then, "job scheduled");
     }
 }
 

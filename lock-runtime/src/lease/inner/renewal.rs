@@ -15,7 +15,7 @@ use crate::lease::renewer::schedule_renewal;
 use crate::quorum::expiry::End;
 use crate::quorum::rules::validity;
 use crate::quorum::{RenewalRound, Renewed, max_in_flight};
-use crate::telemetry::{CALL_LINES, Loss, RenewalOutcome, report};
+use crate::telemetry::{CALL_LINES, Loss, RenewalOutcome, log, report};
 use crate::util::opaque::Opaque;
 
 /// How many of a lease's renewals can wait for late votes at the same time.
@@ -156,14 +156,14 @@ impl LeaseInner {
                 let votes = Listed(failed).to_string();
                 report(move || {
                     let votes = votes.trim_start_matches(": ");
-                    tracing::warn!(name, votes, left_out, "lock renewal failed, retrying");
+                    log!(warn, name, votes, left_out, "lock renewal failed, retrying");
                 });
             }
         } else if failed.is_empty()
             && had_failed
             && let Some(left_out) = CALL_LINES.may_log(name, "renewed again")
         {
-            report(move || tracing::info!(name, left_out, "lock renewed again"));
+            report(move || log!(info, name, left_out, "lock renewed again"));
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::config::ServerConfig;
 use super::info::read_info;
-use crate::telemetry::report;
+use crate::telemetry::{log, report};
 
 /// Warns, at most once per node, if the response to `INFO memory` shows an eviction policy, unless it also shows that
 /// there is no memory limit. Managed services can hide their limit.
@@ -18,7 +18,7 @@ pub(super) fn warn_if_evicting(config: &ServerConfig, memory: redis::Value) {
         let node = Arc::clone(&config.name);
         let policy = info.eviction;
         report(move || {
-            tracing::warn!(
+            log!(warn,
                 %node,
                 %policy,
                 "lock node evicts keys when it is full, so a lock can have two holders, and a job or a function with remember can run again; \

@@ -5,7 +5,8 @@
 //! `L:lock-record:<n>`, where `n` is the smallest number that gives the slot of `L`. Such a lock has no waiters key,
 //! and its permits begin with `{<L up to its first brace><n>}L`.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
 
 /// The number of slots in a Redis Cluster.
 pub(crate) const SLOTS: u16 = 16_384;
@@ -241,12 +242,24 @@ pub(super) fn waiters_parts(lock: &str) -> Option<[&str; 4]> {
 /// Appends the smallest number that makes `name` hash to the slot `wanted`. About one in 16,384 numbers does.
 /// `name` must not have a hash tag.
 pub(crate) fn numbered(name: &str, wanted: u16) -> String {
-    // This search delays lock requests, so hash the name once and only the digits for each candidate.
+    /// The last two digits of a number, by their own slot.
+    static ENDINGS: LazyLock<HashMap<u16, u32>> = LazyLock::new(|| {
+        let with_slot = |ending| (slot(&format!("{ending:02}")), ending);
+        (0..100).map(with_slot).collect()
+    });
+
     let hashed = crc16(0, name.as_bytes());
-    let fits = |number: &u32| {
-        crc16(hashed, itoa::Buffer::new().format(*number).as_bytes()) % SLOTS == wanted
+    let with_digits = |number: u32| crc16(hashed, itoa::Buffer::new().format(number).as_bytes());
+    // This search delays lock requests, so it tests a hundred numbers at once. A CRC is linear: the last two digits
+    // change it by their own CRC, compared with two zero bytes in their place.
+    let in_hundred = |hundreds: u32| {
+        let missing = (crc16(with_digits(hundreds), &[0, 0]) ^ wanted) % SLOTS;
+        Some(hundreds * 100 + ENDINGS.get(&missing)?)
     };
-    let number = (0..u32::MAX).find(fits).unwrap_or(0);
+    let number = (0..100)
+        .find(|number| with_digits(*number) % SLOTS == wanted)
+        .or_else(|| (1..u32::MAX / 100).find_map(in_hundred))
+        .unwrap_or(0);
     format!("{name}{number}")
 }
 
@@ -270,6 +283,8 @@ pub(super) fn slot_with_prefix(prefix: &str, key: &str) -> u16 {
 
 /// Computes CRC-16/XMODEM, the hash of Redis Cluster. `before` is the CRC of any preceding bytes, or 0.
 fn crc16(before: u16, bytes: &[u8]) -> u16 {
+    #[cfg(test)]
+    crate::util::steps::count();
     bytes.iter().fold(before, |crc, byte| {
         (0..8).fold(crc ^ u16::from(*byte) << 8, |crc, _| {
             (crc << 1) ^ if crc >> 15 == 1 { 0x1021 } else { 0 }
@@ -293,6 +308,26 @@ mod tests {
         ] {
             assert_eq!(slot(key), expected, "{key}");
         }
+    }
+
+    #[test]
+    fn the_smallest_number_for_a_slot_is_found_in_few_steps() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut all_steps = 0;
+        for round in 0..100 {
+            let name = format!("a}}{}:", rng.u64(..));
+            // Some slots have a number below 100.
+            let number = rng.u32(..if round < 20 { 200 } else { u32::MAX });
+            let wanted = slot(&format!("{name}{number}"));
+            let hashed = crc16(0, name.as_bytes());
+            let fits = |it: &u32| crc16(hashed, it.to_string().as_bytes()) % SLOTS == wanted;
+            let smallest = (0..=number).find(fits).expect("`number` fits");
+
+            let before = crate::util::steps::total();
+            assert_eq!(numbered(&name, wanted), format!("{name}{smallest}"));
+            all_steps += crate::util::steps::total() - before;
+        }
+        assert!(all_steps / 100 < 1_000, "{all_steps}");
     }
 
     #[test]

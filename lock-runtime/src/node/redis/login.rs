@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::connection::{text, without_password};
 use super::credentials::{Feed, with_hint};
 use super::server::Server;
-use crate::telemetry::{RecentReasons, report};
+use crate::telemetry::{RecentReasons, log, report};
 use crate::util::time::Backoff;
 
 /// The backoff after failed authentication. Retrying rarely helps, and each reconnect can cost the server a TLS
@@ -43,7 +43,7 @@ impl Server {
                 if logged.admit(&reason) {
                     let node = Arc::clone(&self.config.name);
                     report(
-                        move || tracing::warn!(%node, %reason, "lock node refuses the new credentials"),
+                        move || log!(warn, %node, %reason, "lock node refuses the new credentials"),
                     );
                 }
                 auth_backoff.wait(credentials).await;

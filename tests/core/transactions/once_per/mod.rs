@@ -2,6 +2,7 @@
 
 mod advice;
 mod borrows;
+mod large;
 mod ordinary;
 mod results;
 mod shapes;

@@ -243,20 +243,29 @@ fn check_events(recorder: &TraceRecorder) {
 fn events_in(source: &str) -> Vec<EventRow> {
     let mut events = Vec::new();
     for level in ["trace", "debug", "info", "warn", "error"] {
-        for (at, call) in source.match_indices(&format!("tracing::{level}!(")) {
-            let arguments = arguments(&source[at + call.len()..]);
-            let (message, fields) = arguments.split_last().expect("an event has a message");
-            let fields = fields.iter().filter(|field| !field.starts_with("target:"));
-            let fields = fields.map(|field| {
-                let name = field.split('=').next().unwrap_or(field);
-                name.trim().trim_start_matches(['%', '?']).to_owned()
-            });
-            events.push((
-                level.to_uppercase(),
-                message_text(message),
-                fields.collect(),
-            ));
+        assert!(
+            !source.contains(&format!("tracing::{level}!(")),
+            "use `log!({level}, …)`, which contains a panic of the logger"
+        );
+    }
+    for (at, call) in source.match_indices("log!(") {
+        let line = source[..at].rsplit('\n').next().unwrap_or_default();
+        if line.trim_start().starts_with("//") {
+            continue;
         }
+        let mut arguments = arguments(&source[at + call.len()..]);
+        let level = arguments.remove(0);
+        let (message, fields) = arguments.split_last().expect("an event has a message");
+        let fields = fields.iter().filter(|field| !field.starts_with("target:"));
+        let fields = fields.map(|field| {
+            let name = field.split('=').next().unwrap_or(field);
+            name.trim().trim_start_matches(['%', '?']).to_owned()
+        });
+        events.push((
+            level.to_uppercase(),
+            message_text(message),
+            fields.collect(),
+        ));
     }
     events
 }

@@ -1,7 +1,5 @@
 //! Finds the keys of locks and jobs with `SCAN`, on each of a node's primaries that can store them.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::try_join_all;
 use redis::Value;
 
@@ -21,7 +19,7 @@ const MAX_CONCURRENT_CHECKS: usize = 64;
 pub(in crate::node::redis) async fn all(
     servers: &Servers,
     scan: &Scan,
-) -> Result<BTreeSet<String>, NodeError> {
+) -> Result<Scanned, NodeError> {
     let deadline = || Deadline::within(scan.timeout);
     let pattern = pattern(&scan.start);
     let mut found = Scanned::default();
@@ -34,11 +32,7 @@ pub(in crate::node::redis) async fn all(
             let mut candidates = Vec::new();
             for name in names.iter().filter_map(|name| str::from_utf8(name).ok()) {
                 found.add_locks_of(scan, name);
-                // Use `contains` to also skip the voting record of a service with a longer prefix.
-                if scan.needs(&found.locks, name)
-                    && !name.contains(keys::VOTES)
-                    && keys::reserved(name, "").is_none()
-                {
+                if scan.needs(&found.locks, name) && keys::reserved(name, "").is_none() {
                     candidates.push(name);
                 }
             }
@@ -57,7 +51,7 @@ pub(in crate::node::redis) async fn all(
             cursor = next;
         }
     }
-    Ok(found.into_keys())
+    Ok(found)
 }
 
 /// Builds the `SCAN` pattern for keys that contain `start`. The keys of records, markers and permits usually have a
@@ -96,7 +90,8 @@ async fn is_lock(servers: &Servers, key: &str, deadline: Deadline) -> Result<boo
     command
         .cmd("EVAL")
         .arg(include_str!("../scripts/is_lock.lua"));
-    command.arg(1).arg(key);
+    // The key may be the voting record of any service, including one with a longer prefix.
+    command.arg(1).arg(key).arg(key.ends_with(keys::VOTES));
     let (_, mut answers) = servers.route(key, true).send(&command, deadline).await?;
     Ok(answers.pop().transpose()? == Some(Value::Int(1)))
 }

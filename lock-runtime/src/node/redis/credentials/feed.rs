@@ -15,7 +15,7 @@ use super::Credentials;
 use super::source::{Source, Worker};
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::redis::connection::{Drivers, visible, without_password};
-use crate::telemetry::{RecentReasons, report};
+use crate::telemetry::{RecentReasons, log, report};
 use crate::util::time::{Backoff, between};
 
 /// The timeout for fetching credentials from a source.
@@ -116,7 +116,7 @@ async fn refresh(
                 if logged.admit(&reason) {
                     let node = Arc::clone(&node);
                     report(
-                        move || tracing::warn!(%node, %reason, "cannot get new credentials for a lock node"),
+                        move || log!(warn, %node, %reason, "cannot get new credentials for a lock node"),
                     );
                 }
                 sleep(retry_backoff.next()).await;

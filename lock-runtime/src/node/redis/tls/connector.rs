@@ -17,7 +17,7 @@ use super::Tls;
 use super::files::{Certificates, system_roots};
 use super::messages::handshake_failed;
 use crate::node::connect_error::{ConnectError, DownCause};
-use crate::telemetry::report;
+use crate::telemetry::{log, report};
 use crate::util::mutex::Locked;
 
 /// A TLS stream, boxed because it is large.
@@ -144,7 +144,7 @@ impl Connector {
                     error: None,
                 };
                 let tls = format!("{:?}", self.tls);
-                report(move || tracing::info!(tls, "certificates were renewed"));
+                report(move || log!(info, tls, "certificates were renewed"));
             }
             Err(reason) => self.warn_once(&reason),
         }
@@ -155,7 +155,7 @@ impl Connector {
         if before.as_deref() != Some(reason) {
             let reason = reason.to_owned();
             report(move || {
-                tracing::warn!(
+                log!(warn,
                     %reason,
                     "cannot read the renewed certificates, so the old ones stay in use"
                 );

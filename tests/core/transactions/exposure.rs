@@ -1,0 +1,121 @@
+//! `create_table` keeps the roles of Supabase's HTTP API out of the table, and `check` reports them.
+
+use super::support::*;
+use futures_util::future::try_join_all;
+use lock_runtime::admin::{FindingKind, Severity};
+use lock_runtime::transaction::CREATE_TABLE;
+use lock_tests::{DEADLINE, logs};
+
+/// The user `owner` creates the table.
+fn supabase() -> Postgres {
+    logs::capture();
+    let postgres = Postgres::start();
+    postgres.query(
+        "CREATE USER anon; CREATE USER authenticated; CREATE USER owner IN ROLE anon, authenticated;
+         GRANT CREATE ON SCHEMA public TO owner;
+         ALTER DEFAULT PRIVILEGES FOR ROLE owner GRANT ALL ON TABLES TO anon, authenticated",
+    );
+    postgres
+}
+
+fn migrate(postgres: &Postgres, then: &str) {
+    postgres.query(&format!(
+        "SET ROLE owner; {CREATE_TABLE} RESET ROLE; {then}"
+    ));
+}
+
+async fn log_in(postgres: &Postgres, user: &str) -> PgPool {
+    connect(&postgres.url().replace("tests@", &format!("{user}@")), 8).await
+}
+
+async fn can_read(postgres: &Postgres, user: &str) -> bool {
+    let read = sqlx::query("SELECT receipt FROM lock_claims_v1");
+    read.execute(&log_in(postgres, user).await).await.is_ok()
+}
+
+/// Returns the problem that `check` finds with the table.
+async fn problem(db: &PgPool) -> Option<String> {
+    let mut findings = alone().with_database(db).check().await.findings.into_iter();
+    let finding = findings
+        .find(|it| it.kind == FindingKind::Database)
+        .unwrap();
+    (finding.severity == Severity::Problem).then_some(finding.summary)
+}
+
+fn errors() -> usize {
+    logs::captured().matches("ERROR").count()
+}
+
+#[tokio::test]
+async fn a_new_or_existing_table_is_closed_by_concurrent_replicas() {
+    let postgres = supabase();
+    let db = log_in(&postgres, "owner").await;
+    for is_migrated in [false, true] {
+        if is_migrated {
+            migrate(
+                &postgres,
+                "GRANT SELECT (receipt) ON lock_claims_v1 TO anon",
+            );
+            assert!(
+                problem(&db)
+                    .await
+                    .unwrap()
+                    .ends_with("open to anon and authenticated")
+            );
+        }
+        try_join_all((0..8).map(|_| create_table(&db)))
+            .await
+            .unwrap();
+        assert!(!can_read(&postgres, "anon").await && !can_read(&postgres, "authenticated").await);
+        assert_eq!((problem(&db).await, errors()), (None, 0));
+        postgres.query("DROP TABLE lock_claims_v1");
+    }
+}
+
+#[tokio::test]
+async fn a_safe_table_is_neither_changed_nor_locked() {
+    let postgres = supabase();
+    let db = log_in(&postgres, "owner").await;
+    for protection in [
+        "ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY",
+        "REVOKE ALL ON lock_claims_v1 FROM anon, authenticated",
+    ] {
+        migrate(&postgres, protection);
+        let version = "SELECT xmin FROM pg_class WHERE relname = 'lock_claims_v1'";
+        let before = postgres.query(version);
+        let mut other = db.begin().await.unwrap();
+        let locks = "LOCK lock_claims_v1 IN EXCLUSIVE MODE; SELECT pg_advisory_xact_lock(7815265382174950001)";
+        sqlx::raw_sql(locks).execute(&mut *other).await.unwrap();
+
+        let created = tokio::time::timeout(DEADLINE, create_table(&db)).await;
+        created.expect("it waits for no lock").unwrap();
+        other.rollback().await.unwrap();
+        assert_eq!(postgres.query(version), before);
+        assert_eq!((problem(&db).await, errors()), (None, 0));
+        postgres.query("DROP TABLE lock_claims_v1");
+    }
+}
+
+#[tokio::test]
+async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own() {
+    let postgres = supabase();
+    postgres.query("CREATE USER service");
+    for (user, setup, remaining) in [
+        ("service", "GRANT ALL ON lock_claims_v1 TO service", 2),
+        ("owner", "GRANT SELECT ON lock_claims_v1 TO PUBLIC", 2),
+        ("owner", "REVOKE ALL ON lock_claims_v1 FROM owner", 1),
+        (
+            "authenticated",
+            "ALTER TABLE lock_claims_v1 OWNER TO authenticated",
+            1,
+        ),
+    ] {
+        migrate(&postgres, setup);
+        let (db, before) = (log_in(&postgres, user).await, errors());
+        create_table(&db).await.unwrap();
+        assert_eq!(errors() - before, remaining, "{setup}");
+        let problem = problem(&db).await.unwrap();
+        assert!(problem.contains("is open to"), "{setup}: {problem}");
+        postgres.query("DROP TABLE lock_claims_v1");
+    }
+}
