@@ -10,3 +10,44 @@ pub(crate) fn warn_of_invisible_characters(key: &str) {
         ));
     }
 }
+
+/// Says how to pass a key that seems to have been copied with its escapes. Call this if nothing was found under it.
+pub(crate) fn warn_of_escapes(key: &str) {
+    let Some(meant) = unescaped(key).filter(|meant| meant != key) else {
+        return;
+    };
+    let form = if meant.contains('\0') {
+        "a command line cannot have its NUL character, so use `LockManager::inspect`".to_owned()
+    } else {
+        format!("write it in Bash as $'{}'", meant.as_bytes().escape_ascii())
+    };
+    warn(&format!(
+        "the backslashes in this key were taken literally; if you copied it with escapes from a list or a log, {form}"
+    ));
+}
+
+/// Reverses [`Escaped`](lock_runtime::__private::Escaped). Returns `None` if a backslash begins none of its escapes.
+fn unescaped(mut rest: &str) -> Option<String> {
+    let mut key = String::new();
+    while let Some((before, escape)) = rest.split_once('\\') {
+        let (character, after) = match escape.split_at_checked(1)? {
+            ("0", after) => ('\0', after),
+            ("n", after) => ('\n', after),
+            ("r", after) => ('\r', after),
+            ("t", after) => ('\t', after),
+            ("\\", after) => ('\\', after),
+            ("u", after) => {
+                let (digits, after) = after.strip_prefix('{')?.split_once('}')?;
+                (
+                    char::from_u32(u32::from_str_radix(digits, 16).ok()?)?,
+                    after,
+                )
+            }
+            _ => return None,
+        };
+        key.push_str(before);
+        key.push(character);
+        rest = after;
+    }
+    Some(key + rest)
+}

@@ -143,3 +143,87 @@ fn a_missing_permission_is_named() {
             .contains("has +scan")
     );
 }
+
+#[test]
+fn a_key_that_is_copied_from_the_list_finds_its_lock_or_gets_its_exact_form() {
+    let site = Site::start(1);
+    for (key, is_escaped) in [
+        (r"user:CORP\ann", false),
+        (r"user:CORP\nick", false),
+        ("user:कुमार", false),
+        ("user:a\\'\n\u{200d}कु", true),
+    ] {
+        let server = &site.fleet.servers()[0];
+        server.flush();
+        server.command::<()>(&["SET", &format!("shop:{key}"), "token", "EX", "600"]);
+        let (list, _) = site.assert("lockctl list", 0);
+        let copied = list.lines().nth(1).unwrap().split(' ').next().unwrap();
+        assert_eq!(copied != key, is_escaped, "{copied}");
+
+        let inspect = |line: &str| {
+            let mut command = site.shell(r#"bash -c "$LINE""#);
+            command.env("KEY", copied).env("LINE", line);
+            crate::site::assert_status(command, 0)
+        };
+        let (mut output, errors) = inspect(r#"lockctl inspect "$KEY""#);
+        let form = errors
+            .lines()
+            .find_map(|line| line.split_once("in Bash as "));
+        assert_eq!(form.is_some(), is_escaped, "{errors}");
+        if let Some((_, form)) = form {
+            output = inspect(&format!("lockctl inspect {form}")).0;
+        }
+        assert!(output.starts_with(&format!("{copied}: held")), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn only_real_voting_records_are_left_out() {
+    let site = Site::start(3);
+    let manager = |prefix| {
+        site.fleet
+            .builder()
+            .node_timeout(PATIENCE)
+            .prefix(prefix)
+            .build()
+            .unwrap()
+    };
+    let (locks, other_service) = (manager("shop:"), manager("shop:eu:"));
+    lock_tests::ready(&other_service).await;
+    let keys = ["user:lock-runtime:votes", "user:lock-runtime:votes:7"];
+    let _held = locks
+        .lock_all(keys)
+        .ttl(TTL)
+        .wait(TTL)
+        .acquire()
+        .await
+        .unwrap();
+    assert!(site.fleet.nodes_with("shop:eu:lock-runtime:votes") > 0);
+
+    let listing = locks.list("", 10).await.unwrap();
+    assert_eq!(rows(&listing), keys.map(|key| format!("{key} held")));
+}
+
+#[tokio::test]
+async fn a_semaphore_costs_only_the_commands_for_its_permits_in_use() {
+    let site = Site::start(1);
+    let server = &site.fleet.servers()[0];
+    for number in 0..20 {
+        for index in [1, 700] {
+            let key = format!("{{shop:s:{number}}}:lock-permit:{index}");
+            server.command::<()>(&["SET", &key, "token", "EX", "600"]);
+        }
+    }
+    server.reset_command_stats();
+    let listing = site.json("list", 0);
+    let commands: u64 = server.command_stats().values().sum();
+    assert!(commands < 20 * 30, "{commands}");
+
+    let locks = listing["locks"].as_array().unwrap();
+    assert_eq!(locks.len(), 20);
+    for lock in locks {
+        let permits = lock["permits"].as_array().unwrap().iter();
+        let indexes: Vec<_> = permits.map(|permit| &permit["permit"]).collect();
+        assert_eq!(indexes, [1, 700], "{lock}");
+    }
+}
