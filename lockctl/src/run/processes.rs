@@ -13,6 +13,9 @@ use crate::exit::warn;
 /// How long to wait for processes to disappear after SIGKILL.
 pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The name of a guard in the process list. Below a nested one, its own `lockctl` sends the signals.
+pub(super) const GUARD_NAME: &str = "lock-guard";
+
 /// The most survivors that a warning names.
 const MAX_NAMED: usize = 10;
 
@@ -41,6 +44,15 @@ struct Process {
     handled: u64,
 }
 
+impl Process {
+    /// Whether it handles the signal, as `timeout` and `lockctl` do. A shell does too, but leaves its children alone.
+    fn may_forward(&self, signal: Signal) -> bool {
+        const SHELLS: [&str; 7] = ["ash", "bash", "busybox", "dash", "ksh", "sh", "zsh"];
+        let is_shell = || system::program(self.pid).is_some_and(|name| SHELLS.contains(&&*name));
+        self.handled >> (signal as u8 - 1) & 1 == 1 && !is_shell()
+    }
+}
+
 /// Makes this process the parent of its orphaned descendants, which keeps them in its tree and lets it reap them.
 pub(super) fn adopt_orphans() {
     #[cfg(target_os = "linux")]
@@ -67,11 +79,26 @@ impl Processes {
 
     /// Sends a termination signal, followed by SIGCONT, because a suspended process handles signals only once it resumes.
     ///
-    /// Outside the group, it skips the descendants of a process that handles the signal. That process may forward it, as
-    /// `timeout` and a nested `lockctl` do, and a second signal makes many programs skip their cleanup.
+    /// Outside the group, it skips the processes that get the signal from another, because a second signal makes many
+    /// programs skip their cleanup.
     pub(super) fn terminate_with(self, signal: Signal) {
-        let mut others = self.descendants(|it| it.handled >> (signal as u8 - 1) & 1 == 0);
-        others.retain(|it| it.group != self.group);
+        let descendants = self.descendants(|it| it.name != GUARD_NAME);
+        // The groups to which a process passes the signal on, or `None` for all groups.
+        let mut forwards_to: HashMap<Pid, Option<Group>> = HashMap::new();
+        let mut others = Vec::new();
+        for process in descendants {
+            let is_covered = forwards_to
+                .get(&process.parent)
+                .is_some_and(|group| group.is_none_or(|group| group == process.group));
+            if process.may_forward(signal) {
+                forwards_to.insert(process.pid, None);
+            } else if is_covered {
+                forwards_to.insert(process.pid, Some(process.group));
+            }
+            if !is_covered && process.group != self.group {
+                others.push(process);
+            }
+        }
         for signal in [signal, Signal::SIGCONT] {
             self.send(signal, &others);
         }
@@ -109,7 +136,7 @@ impl Processes {
         ));
     }
 
-    /// Lists the descendants, but those of a process only if it `has_listed_children`.
+    /// Lists the descendants, each after its parent, but those of a process only if it `has_listed_children`.
     fn descendants(self, has_listed_children: impl Fn(&Process) -> bool) -> Vec<Process> {
         let Some(Tree { root, since }) = self.tree else {
             return Vec::new();
@@ -147,6 +174,12 @@ mod system {
         Some(Entry::new(pid.as_raw()).ok()?.stat().ok()?.starttime)
     }
 
+    /// Returns the file name of the executable. The process's own name can be that of a script.
+    pub(super) fn program(pid: Pid) -> Option<String> {
+        let path = Entry::new(pid.as_raw()).ok()?.exe().ok()?;
+        Some(path.file_name()?.to_str()?.to_owned())
+    }
+
     pub(super) fn processes() -> impl Iterator<Item = Process> {
         all_processes().into_iter().flatten().filter_map(|entry| {
             // A process can exit while it is read.
@@ -168,6 +201,10 @@ mod system {
     use super::{Pid, Process};
 
     pub(super) fn start_time(_: Pid) -> Option<u64> {
+        None
+    }
+
+    pub(super) fn program(_: Pid) -> Option<String> {
         None
     }
 

@@ -90,7 +90,10 @@ async fn each_gets_the_stop_signal_once() {
         r#"python3 -c "$STEP"; exit"#,
         r#"setsid python3 -c "$STEP"; exit"#,
         r#"setsid timeout --foreground 600 python3 -c "$STEP"; exit"#,
+        r#"trap "exit 143" TERM; setsid python3 -c "$STEP"; exit"#,
+        r#"timeout 600 sh -c "setsid python3 -c \"\$STEP\"; exit" 2>/dev/null; exit"#,
         r#"lockctl run --key inner -- python3 -c "$STEP"; exit"#,
+        r#"lockctl run --key inner -- sh -c "setsid python3 -c \"\$STEP\"; exit"; exit"#,
         r#"exec lockctl run --key inner -- python3 -c "$STEP""#,
     ] {
         let (mut holder, step) = start(&site, "--ttl 60s --pass-nodes", script, COUNTING).await;

@@ -30,7 +30,10 @@ pub(in crate::run) fn main(command: impl Iterator<Item = OsString>) -> Result<()
     // command shuts down.
     SigSet::all().thread_block().map_err(io::Error::from)?;
     #[cfg(target_os = "linux")]
-    nix::sys::prctl::set_name(c"lock-guard").map_err(io::Error::from)?;
+    nix::sys::prctl::set_name(
+        &std::ffi::CString::new(crate::run::processes::GUARD_NAME).map_err(io::Error::from)?,
+    )
+    .map_err(io::Error::from)?;
     adopt_orphans();
 
     let (group, opener) = gate::spawn(command, input::receive()?)?;
