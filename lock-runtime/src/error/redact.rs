@@ -8,7 +8,7 @@ use crate::key::LockKey;
 use crate::util::fmt::shortened;
 
 /// The words that follow ``lock `key` `` in this crate's messages.
-const AFTER_KEY: [&str; 23] = [
+const AFTER_KEY: [&str; 25] = [
     "cannot commit: ",
     "did not pass its point of no return",
     "had expired before it was released",
@@ -28,9 +28,11 @@ const AFTER_KEY: [&str; 23] = [
     "not confirmed by ",
     "not listed: ",
     "not renewed by ",
-    "was already ",
+    "was already lost when ",
+    "was already used for another request",
     "was lost after ",
     "was not cleared: ",
+    "was released early: ",
     "was rolled back: ",
 ];
 
@@ -70,8 +72,9 @@ pub(crate) fn without_keys<'a>(text: &str, own: impl IntoIterator<Item = &'a Loc
 /// Takes the text around the word `lock`. If that is a part of one of this crate's messages, returns what follows the key.
 fn after_own_key<'a>(before: &str, after: &'a str) -> Option<&'a str> {
     let Some((_, rest)) = after.strip_prefix('`')?.split_once('`') else {
-        // This may be one of our messages that was cut off within its key.
-        return (!before.ends_with(char::is_alphanumeric)).then_some("");
+        // This may be one of our messages that was cut off within its key. A sentence is more likely another's text.
+        let is_own = !before.ends_with(char::is_alphanumeric) && !after.contains(' ');
+        return is_own.then_some("");
     };
     let is_invalid = matches!(
         before.rsplitn(4, ' ').collect::<Vec<_>>()[..],

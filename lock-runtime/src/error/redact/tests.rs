@@ -102,7 +102,7 @@ async fn each_error_loses_only_its_key() {
             assert!(!clean.contains("secret") && clean.ends_with('.'), "{clean}");
         }
     }
-    assert_eq!(without_keys("no: lock `cut off sec", []), "no: lock");
+    assert_eq!(without_keys("no: lock `order:sec", []), "no: lock");
 }
 
 #[test]
@@ -113,6 +113,8 @@ fn other_errors_keep_their_text() {
         "failed to lock `vault.kdbx` for writing",
         "no room for block `7`: disk full",
         "the clock ` is wrong",
+        "could not take lock `file.db is gone; more text",
+        "file lock `a.db` was already taken",
         "unknown block key \"a\"",
     ] {
         assert_eq!(without_keys(text, []), text);
