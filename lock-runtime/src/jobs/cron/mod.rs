@@ -18,7 +18,7 @@ use crate::options::Calendar;
 /// If the expression comes from configuration, parse it at startup to catch mistakes early.
 ///
 /// An expression has five fields: minute, hour, day of month, month and weekday. With six fields, seconds come
-/// first. Monday is 1, and Sunday is 0 or 7. `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly` also work, and a
+/// first, and weekdays need names. With five, Monday is 1, and Sunday is 0 or 7. `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly` also work, and a
 /// prefix such as `CRON_TZ=Asia/Tokyo` sets the zone.
 ///
 /// | Expression | Due |
@@ -30,7 +30,7 @@ use crate::options::Calendar;
 ///
 /// If both day of month and weekday are set, either one can match. To require both, as Spring does, write `+MON`.
 /// Unsupported forms such as `@every 5m`, `@reboot`, a fixed year, `L-3` and `H` are rejected with an error that
-/// suggests a fix.
+/// suggests a fix. So are a step beyond its field's range, as in `*/90`, and `*/2` in one day field if the other is set.
 ///
 /// Requires the `cron` feature.
 ///

@@ -3,6 +3,8 @@
 //! `lock-runtime` and `lock-macros` each have a copy of this file, because neither can import the other's code. A test
 //! checks that the copies are identical.
 
+mod ambiguity;
+
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -46,6 +48,7 @@ const FIELDS: [Field; 6] = [
 /// cause and the fix.
 pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
     let mut words: Vec<_> = text.split_whitespace().collect();
+    let zone_prefix = words.first().filter(|word| word.contains('=')).copied();
     let own_zone = match words.first().and_then(|word| word.split_once('=')) {
         Some(("CRON_TZ" | "TZ", name)) => {
             words.remove(0);
@@ -56,9 +59,11 @@ pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), Strin
     let pattern = parse(&translate(&words)?)?;
     let start = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     match pattern.find_next_occurrence(&start, false) {
-        Ok(_) => Ok((pattern, own_zone)),
-        Err(_) => Err(format!("it is never due; {FORMAT_HINT}")),
+        Ok(_) if words.len() > 1 => ambiguity::check(zone_prefix, &words[..words.len().min(6)])?,
+        Ok(_) => {}
+        Err(_) => return Err(format!("it is never due; {FORMAT_HINT}")),
     }
+    Ok((pattern, own_zone))
 }
 
 /// Looks up a time zone in the bundled tzdb, because system zone files can differ between replicas.

@@ -33,10 +33,55 @@ fn an_expression_with_one_meaning_is_accepted() {
         ("CRON_TZ=Asia/Tokyo 0 12 * * *", "0 3 * * *"),
         (" TZ=Asia/Tokyo\t@daily\n", "0 15 * * *"),
         ("CRON_TZ=\"Asia/Tokyo\"\n0 12 * * *", "0 3 * * *"),
-        // Spring counts as crontab does.
-        ("0 0 12 ? * 2", "0 12 * * TUE"),
+        ("*/60 */24 */31 */12 *", "0 0 1 1 *"),
+        ("0 3 * * */7", "0 3 * * SUN"),
+        ("0 3 */15 * +1", "0 3 1,16,31 * +MON"),
     ] {
         assert_eq!(due_times(foreign), due_times(plain), "{foreign}");
+    }
+}
+
+/// The first suggestion is for the due times that 0.1.17 computes.
+#[test]
+fn an_ambiguous_expression_gets_a_spelling_for_each_meaning() {
+    for (text, kept, other) in [
+        (
+            "0 3 1-7 * */7",
+            "0 3 1-7 * SUN-SAT/7",
+            r#""0 3 1-7 * +SUN-SAT/7""#,
+        ),
+        ("0 3 */2 * 1", "0 3 1-31/2 * 1", r#""0 3 1-31/2 * +1""#),
+        (
+            "0 0 9 * * 2-6",
+            "0 0 9 * * TUE-SAT",
+            r#""0 0 9 * * MON-FRI""#,
+        ),
+        (
+            "0 0 9 ? * 1,6#3,7L",
+            "0 0 9 ? * MON,SAT#3,SUNL",
+            r#""0 0 9 ? * SUN,FRI#3,SATL""#,
+        ),
+        ("0 0 9 * * 0-0", "0 0 9 * * SUN", "others as 0"),
+        (
+            "0 0 9 */2 * 5",
+            "0 0 9 1-31/2 * FRI",
+            r#""0 0 9 1-31/2 * THU""#,
+        ),
+        ("*/90 * * * *", "0 * * * *", r#"`every = "90m"`"#),
+        (
+            "TZ=UTC 0 5,6-20/36 * * *",
+            "TZ=UTC 0 5,6 * * *",
+            r#"`every = "36h"`"#,
+        ),
+        ("0 0 * * */14", "0 0 * * SUN", r#"`every = "14d"`"#),
+    ] {
+        let error = text.parse::<Cron>().unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("deployed job, write {kept:?}")),
+            "{error}"
+        );
+        assert!(error.contains(other), "{error}");
+        assert_eq!(due_times(kept).len(), 100);
     }
 }
 
@@ -99,5 +144,10 @@ fn the_attribute_reads_an_expression_as_the_runtime_does() {
         include_str!("../../../../lock-runtime/src/jobs/cron/syntax.rs")
             == include_str!("../../../../lock-macros/src/args/cron/syntax.rs"),
         "copy lock-runtime/src/jobs/cron/syntax.rs to lock-macros/src/args/cron/"
+    );
+    assert!(
+        include_str!("../../../../lock-runtime/src/jobs/cron/syntax/ambiguity.rs")
+            == include_str!("../../../../lock-macros/src/args/cron/syntax/ambiguity.rs"),
+        "copy lock-runtime/src/jobs/cron/syntax/ to lock-macros/src/args/cron/"
     );
 }

@@ -1,0 +1,180 @@
+//! Rejects the valid cron expressions that mean something else in another tool, and suggests both meanings.
+//!
+//! `lock-runtime` and `lock-macros` each have a copy of this file, like of its parent.
+
+use super::{FIELDS, WEEKDAYS};
+
+const DAY: usize = 3;
+const WEEKDAY: usize = 5;
+
+struct Ambiguity {
+    cause: String,
+    /// The fields for the due times that `croner` would compute.
+    kept: Vec<String>,
+    other: Other,
+}
+
+/// The other likely meaning.
+enum Other {
+    Unknown,
+    Fields(&'static str, Vec<String>),
+    Period(String),
+}
+
+/// Checks five or six valid fields. The suggestions keep `zone_prefix`.
+pub(super) fn check(zone_prefix: Option<&str>, words: &[&str]) -> Result<(), String> {
+    let fields: Vec<_> = words.iter().map(|word| word.to_uppercase()).collect();
+    let Some(Ambiguity { cause, kept, other }) = find(&fields) else {
+        return Ok(());
+    };
+    let spell = |fields| {
+        let words: Vec<_> = zone_prefix
+            .map(str::to_owned)
+            .into_iter()
+            .chain(unambiguous(fields))
+            .collect();
+        words.join(" ")
+    };
+    let other = match other {
+        Other::Unknown => String::new(),
+        Other::Fields(meaning, fields) => format!("; {meaning}, write {:?}", spell(fields)),
+        Other::Period(period) => {
+            format!("; for a fixed period, use `every = {period:?}` in place of `cron`")
+        }
+    };
+    Err(format!(
+        "{cause}; to keep the due times of a deployed job, write {:?}{other}",
+        spell(kept)
+    ))
+}
+
+fn find(fields: &[String]) -> Option<Ambiguity> {
+    long_step(fields)
+        .or_else(|| numeric_weekday(fields))
+        .or_else(|| stepped_star(fields))
+}
+
+fn unambiguous(mut fields: Vec<String>) -> Vec<String> {
+    // Each round removes one ambiguous form, and adds none.
+    while let Some(ambiguity) = find(&fields) {
+        fields = ambiguity.kept;
+    }
+    fields
+}
+
+/// Returns the index of the field at this position of [`FIELDS`].
+fn index(fields: &[String], position: usize) -> usize {
+    position + fields.len() - FIELDS.len()
+}
+
+/// Replaces each entry of one field's list.
+fn changed(fields: &[String], index: usize, change: impl Fn(&str) -> String) -> Vec<String> {
+    let mut fields = fields.to_vec();
+    let list = fields[index].trim_start_matches('+');
+    let plus = &fields[index][..fields[index].len() - list.len()];
+    let items: Vec<_> = list.split(',').map(change).collect();
+    fields[index] = format!("{plus}{}", items.join(","));
+    fields
+}
+
+/// A step such as `*/90` starts again with every hour, so it matches only the first minute.
+fn long_step(fields: &[String]) -> Option<Ambiguity> {
+    let definitions = &FIELDS[FIELDS.len() - fields.len()..];
+    definitions.iter().enumerate().find_map(|(index, field)| {
+        let (first, count) = match field.name {
+            "weekday" => ("SUN".to_owned(), 7),
+            _ => (field.first.to_string(), field.last - field.first + 1),
+        };
+        let step_of = |item: &str| {
+            item.split_once('/')?
+                .1
+                .parse()
+                .ok()
+                .filter(|step: &usize| *step > count)
+        };
+        let step = fields[index].split(',').find_map(step_of)?;
+        let kept = changed(fields, index, |item| match item.split(['-', '/']).next() {
+            Some("*" | "?") if step_of(item).is_some() => first.clone(),
+            Some(start) if step_of(item).is_some() => start.to_owned(),
+            _ => item.to_owned(),
+        });
+        let period = match field.name {
+            "month" => format!("{}d", step.saturating_mul(30)),
+            "weekday" => format!("{step}d"),
+            name => format!("{step}{}", &name[..1]),
+        };
+        Some(Ambiguity {
+            cause: format!(
+                "the step {step} is beyond the range of the {}, so only one value matches",
+                field.name
+            ),
+            kept,
+            other: Other::Period(period),
+        })
+    })
+}
+
+/// Tools with six fields count Sunday as 0 or as 1.
+fn numeric_weekday(fields: &[String]) -> Option<Ambiguity> {
+    let list = fields.get(WEEKDAY)?;
+    let with_sunday = |sunday| changed(fields, WEEKDAY, |item| with_names(item, sunday));
+    let kept = with_sunday(0);
+    if kept == fields {
+        return None;
+    }
+    // Quartz has no weekday 0.
+    let other = if list.contains('0') {
+        Other::Unknown
+    } else {
+        Other::Fields("for the meaning in Quartz", with_sunday(1))
+    };
+    let cause = "with six fields, weekdays need names, because Quartz and Rust's cron crate count Sunday as 1, and others as 0";
+    Some(Ambiguity {
+        cause: cause.to_owned(),
+        kept,
+        other,
+    })
+}
+
+/// Replaces the numbers of weekdays in an entry such as `2-6/2`, `5#2` or `5L`.
+fn with_names(item: &str, sunday: usize) -> String {
+    let (days, rest) = item.split_at(item.find(['/', '#', 'L']).unwrap_or(item.len()));
+    let name = |day: &str| {
+        let number = day
+            .parse::<usize>()
+            .ok()
+            .map(|number| (number % 7 + 7 - sunday) % 7);
+        let name = number.and_then(|number| WEEKDAYS.split(' ').nth(number));
+        name.map_or(day, |name| &name[..3]).to_owned()
+    };
+    // `SUN-SUN` is the whole week.
+    match days.split_once('-') {
+        Some((from, to)) if from == to && name(from) != from => name(from),
+        Some((from, to)) => format!("{}-{}{rest}", name(from), name(to)),
+        None => name(days) + rest,
+    }
+}
+
+/// If both day fields are restricted, either can match. With a star in one of them, cronie requires both.
+fn stepped_star(fields: &[String]) -> Option<Ambiguity> {
+    let (day, weekday) = (index(fields, DAY), index(fields, WEEKDAY));
+    let is_restricted = |index: usize| !matches!(&*fields[index], "*" | "?");
+    let has_stepped_star =
+        |index: usize| fields[index].split(',').any(|item| item.starts_with("*/"));
+    let is_ambiguous =
+        is_restricted(day) && is_restricted(weekday) && !fields[weekday].starts_with('+');
+    if !is_ambiguous || !has_stepped_star(day) && !has_stepped_star(weekday) {
+        return None;
+    }
+    let kept = changed(fields, day, |item| item.replace('*', "1-31"));
+    let kept = changed(&kept, weekday, |item| item.replace('*', "SUN-SAT"));
+    let mut both = kept.clone();
+    both[weekday].insert(0, '+');
+    Some(Ambiguity {
+        cause:
+            "with a step after `*`, tools differ on whether the day and the weekday must both match"
+                .to_owned(),
+        kept,
+        other: Other::Fields("to require both, as cronie does", both),
+    })
+}
