@@ -1,7 +1,7 @@
 # Three lock nodes for a laptop. They have no password, so only this machine can reach them.
 #
 #     docker compose up --wait
-#     export LOCK_NODES=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003
+#     export LOCK_NODES=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003 LOCK_PREFIX=shop:
 name: locks
 
 x-node: &node

@@ -56,7 +56,8 @@ async fn start(fleet: &Fleet, role: &str) -> Peer {
     let mut command = Command::new(std::env::current_exe().expect("this program"));
     command
         .env("JOBS_ROLE", role)
-        .env("LOCK_NODES", fleet.lock_nodes());
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     let mut peer = Peer::start(command);
     peer.expect("ready").await;
     peer

@@ -78,7 +78,7 @@ async fn call(locks: &LockManager, ids: Range<u32>) -> Vec<Duration> {
 /// time. The third number is the rate of [`TASKS`] calls at a time.
 async fn run_child(telemetry: &str, nodes: &str) {
     install(telemetry);
-    let locks = LockManager::builder().nodes(nodes);
+    let locks = LockManager::builder().prefix("").nodes(nodes);
     let locks = locks.node_timeout(Duration::from_secs(5)).build();
     let locks = locks.expect("the settings are invalid");
     lock_tests::ready(&locks).await;

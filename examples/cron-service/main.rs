@@ -20,7 +20,7 @@ const HELP: &str = "\
 Runs a job each second, or on a schedule, on one of several replicas.
 
 Usage: cron [OPTIONS]                       three replicas in this process
-       LOCK_NODES=redis://… cron [OPTIONS]  one replica
+       LOCK_NODES=redis://… cron [OPTIONS]  one replica, which also needs LOCK_PREFIX
 
   --schedule CRON    when the job is due, such as '0 3 * * *' or '*/2 * * * * *'
 

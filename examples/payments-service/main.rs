@@ -30,7 +30,7 @@ const HELP: &str = "\
 A web service that sells product 9921. Start several on one database. Each sale is one transaction.
 
 Usage: payments [OPTIONS]
-       LOCK_NODES=redis://…,redis://… payments [OPTIONS]
+       LOCK_NODES=redis://…,redis://… LOCK_PREFIX=shop: payments [OPTIONS]
 
   --listen ADDRESS  the address, with port 0 for any free port [default: 127.0.0.1:8081]
   --stock N         the stock in a new database [default: 50]
@@ -60,7 +60,7 @@ GET /metrics returns metrics of locks and requests, for Prometheus
 Environment variables:
   - DATABASE_URL=postgres://… selects a PostgreSQL server, unless --database is given.
   - LOCK_NODES=redis://… lists the Redis servers for the locks. Without them, sales wait for each other in the database.
-  - LOCK_PREFIX, LOCK_HOLDER, LOCK_NODE_TIMEOUT_MS, LOCK_MAX_TTL: see LockManager::from_env.
+  - LOCK_PREFIX, LOCK_ACCEPT, LOCK_HOLDER, LOCK_NODE_TIMEOUT_MS, LOCK_MAX_TTL: see LockManager::from_env.
 
 Standard output has one line, 'listening on 127.0.0.1:8081'. On SIGTERM or Ctrl-C, the service stops listening,
 finishes its open requests, and releases its locks. It stops within 23 seconds.

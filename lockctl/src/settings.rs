@@ -3,6 +3,7 @@
 use std::env::VarError;
 use std::time::Duration;
 
+use lock_runtime::__private::{Purpose, for_lockctl};
 use lock_runtime::{LockManager, LockManagerBuilder};
 
 use crate::exit::{Exit, USAGE};
@@ -23,7 +24,7 @@ pub(crate) struct Settings {
     #[arg(
         long,
         global = true,
-        help = "Prefix for every lock key [default: LOCK_PREFIX, or none]"
+        help = "Prefix for every lock key [default: LOCK_PREFIX]"
     )]
     pub(crate) prefix: Option<String>,
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
@@ -39,7 +40,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn manager(&self) -> Result<LockManager, Exit> {
+    pub(crate) fn manager(&self, purpose: Purpose) -> Result<LockManager, Exit> {
         let mut builder = LockManagerBuilder::from_env()?;
         if let Some(prefix) = &self.prefix {
             builder = builder.prefix(prefix);
@@ -47,7 +48,7 @@ impl Settings {
         if let Some(max_ttl) = self.max_ttl {
             builder = builder.max_ttl(max_ttl);
         }
-        Ok(builder.build()?)
+        Ok(for_lockctl(builder, purpose).build()?)
     }
 
     /// Returns the URL from `--database` or `LOCK_DATABASE`, which must be treated as a secret. Quotes and whitespace

@@ -72,6 +72,12 @@ pub fn pairs() -> Vec<([&'static str; 2], bool)> {
         if pair.contains(&"transaction") || pair.contains(&"redis = optional") {
             settings.extend(["database", "transaction"]);
         }
+        // Only the attribute requires a limit for a job.
+        if pair.iter().any(|name| ["cron", "every"].contains(name))
+            && !pair.contains(&"extend = false")
+        {
+            settings.push("max_hold");
+        }
         // The builder API allows this pair. `max_hold` then only limits the TTL.
         !allows(&settings) && pair != ["max_hold", "extend = false"]
     };

@@ -43,7 +43,8 @@ impl TestNodes {
             }
             Self::Embedded(nodes) => {
                 let builder = nodes.iter().cloned();
-                let builder = builder.fold(LockManager::builder(), LockManagerBuilder::node);
+                let builder =
+                    builder.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
                 builder
                     .build()
                     .expect("embedded nodes are a valid configuration")

@@ -51,7 +51,9 @@ impl Version {
         redis: &str,
         postgres: &str,
     ) -> Result<Self, Error> {
-        let builder = LockManager::builder().node_timeout(Duration::from_secs(5));
+        let builder = LockManager::builder()
+            .prefix("")
+            .node_timeout(Duration::from_secs(5));
         let locks = builder.node(redis).build()?;
         eventually_async(DEADLINE, "Redis answers", || locks.ready()).await;
         let db = PgPool::connect(postgres).await?;

@@ -41,7 +41,7 @@ impl Ours {
         settings: impl FnOnce(LockManagerBuilder) -> LockManagerBuilder,
     ) -> Self {
         let urls = urls.iter().map(String::as_str);
-        let builder = urls.fold(LockManager::builder(), LockManagerBuilder::node);
+        let builder = urls.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
         let locks = settings(builder).build().expect("the settings are invalid");
         lock_tests::ready(&locks).await;
         Self {

@@ -15,7 +15,7 @@ const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 pub async fn connect(fleet: &Fleet, sale: Sale) -> Vec<Replica> {
     let mut replicas: Vec<Replica> = Vec::new();
     for _ in 0..sale.replicas {
-        let builder = LockManager::builder().nodes(&fleet.lock_nodes());
+        let builder = LockManager::builder().prefix("").nodes(&fleet.lock_nodes());
         let locks = builder
             .node_timeout(NODE_TIMEOUT)
             .build()

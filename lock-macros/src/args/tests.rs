@@ -325,7 +325,8 @@ fn every_example_is_valid() {
             }
         }
         match *name {
-            "zone" | "catch_up" => text.push("cron = SCHEDULE".into()),
+            "cron" | "every" => text.push("max_hold = LIMIT".into()),
+            "zone" | "catch_up" => text.push("cron = SCHEDULE, max_hold = LIMIT".into()),
             "request" | "on_replay" => text.push("remember = LIFE".into()),
             "idempotency_key" => {
                 text.push("remember = LIFE, request = id, database = db, transaction = tx".into());
@@ -362,7 +363,9 @@ fn wrong_permits_and_releases_have_one_message() {
         ("permits = 3, fenced = true, lease = l", "one holder"),
         ("permits = 3, database = db, transaction = tx", "one holder"),
     ] {
-        let found = messages(&format!("key = K, ttl = TTL, {arguments}"));
+        let found = messages(&format!(
+            "key = K, ttl = TTL, max_hold = LIMIT, {arguments}"
+        ));
         assert!(
             matches!(&found[..], [one] if one.contains(expected)),
             "{arguments}: {found:?}"
@@ -385,7 +388,9 @@ fn a_wrong_schedule_has_one_message() {
         ("cron = \"@daily\", every = \"1h\"", "cannot be combined"),
         ("every = \"1h\", zone = \"UTC\"", "without `cron`"),
     ] {
-        let found = messages(&format!("key = K, ttl = TTL, {arguments}"));
+        let found = messages(&format!(
+            "key = K, ttl = TTL, max_hold = LIMIT, {arguments}"
+        ));
         assert!(
             matches!(&found[..], [one] if one.contains(expected)),
             "{arguments}: {found:?}"

@@ -38,6 +38,7 @@ pub(super) struct Call<'a> {
     pub(super) options: &'a Options,
     pub(super) output: &'a Output,
     pub(super) krate: &'a TokenStream,
+    pub(super) may_be_handler: bool,
 }
 
 impl Call<'_> {
@@ -139,19 +140,7 @@ impl Call<'_> {
         let krate = self.krate;
         let is_success = self.is_success();
         if !self.stores_outcome() && !self.options.finishes_on_cancel() {
-            let has_succeeded = if self.options.is_job() {
-                quote_spanned!(mixed=> #outcome.0.as_ref().is_ok_and(|__lock_value| #is_success))
-            } else {
-                quote_spanned!(mixed=> #outcome.0.is_ok())
-            };
-            return quote_spanned! {mixed=>
-                let #outcome = #krate::__private::KeptUntilReleased({
-                    #allow
-                    let __lock_body = #krate::__private::pin!(#body);
-                    __lock_guard.run(__lock_body).await
-                });
-                __lock_guard.finish(#has_succeeded).await;
-            };
+            return self.run_in_place(outcome, allow, body);
         }
         let arguments = if self.stores_outcome() {
             quote_spanned!(mixed=> __lock_store, __lock_body, |__lock_value| #is_success, __lock_codec)
@@ -160,7 +149,6 @@ impl Call<'_> {
         };
         let ran = if self.options.finishes_on_cancel() {
             let error_text = self.error_text();
-            let error_text = quote_spanned!(mixed=> |__lock_value| #krate::__private::Returned(__lock_value).error().map(#error_text));
             quote_spanned!(mixed=> __lock_guard.spawn(#arguments, #error_text))
         } else {
             quote_spanned!(mixed=> __lock_guard.complete(#arguments))
@@ -180,18 +168,61 @@ impl Call<'_> {
         }
     }
 
-    /// Generates a function that formats the body's error for the log.
+    /// Like [`run`](Self::run), for a body that stores nothing and starts in its caller's task.
+    fn run_in_place(
+        &self,
+        outcome: &Ident,
+        allow: Option<&TokenStream>,
+        body: &TokenStream,
+    ) -> TokenStream {
+        let mixed = Span::mixed_site();
+        let krate = self.krate;
+        let (body, run) = if self.may_be_handler {
+            let error_text = self.error_text();
+            (
+                quote_spanned!(mixed=> __lock_kind.hold(#body)),
+                quote_spanned!(mixed=> __lock_kind.run(&mut __lock_guard, __lock_body, #error_text)),
+            )
+        } else {
+            (
+                body.clone(),
+                quote_spanned!(mixed=> __lock_guard.run(__lock_body)),
+            )
+        };
+        let ran = quote_spanned! {mixed=>
+            #krate::__private::KeptUntilReleased({
+                #allow
+                let __lock_body = #krate::__private::pin!(#body);
+                #run.await
+            })
+        };
+        if !self.options.is_job() {
+            return quote_spanned! {mixed=>
+                let #outcome = #ran;
+                __lock_guard.finish(#outcome.0.is_ok()).await;
+            };
+        }
+        let is_success = self.is_success();
+        quote_spanned! {mixed=>
+            let mut #outcome = #ran;
+            let __lock_succeeded = __lock_guard.judge(&mut #outcome.0, |__lock_value| #is_success);
+            __lock_guard.finish(__lock_succeeded).await;
+        }
+    }
+
+    /// Generates a closure that formats the body's error for the log, and returns `None` for a success.
     fn error_text(&self) -> TokenStream {
         let mixed = Span::mixed_site();
         let krate = self.krate;
         // Trait-based dispatch needs a known error type. For a type that is still being inferred, the compiler would
         // pick the `Error` implementation, and fail later if the type does not implement that trait.
-        if self.output.may_infer_error() {
+        let format = if self.output.may_infer_error() {
             quote_spanned!(mixed=> #krate::fallback::error_text)
         } else {
             quote_spanned!(mixed=> |__lock_error| #krate::__private::ErrorSources::new(__lock_error)
                 .__lock_append_to(#krate::__private::ErrorText::new(__lock_error).text()))
-        }
+        };
+        quote_spanned!(mixed=> |__lock_value| #krate::__private::Returned(__lock_value).error().map(#format))
     }
 
     fn is_success(&self) -> TokenStream {

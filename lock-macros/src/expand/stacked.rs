@@ -14,7 +14,9 @@ pub(super) struct Earlier {
     pub(super) is_job: bool,
     /// Whether the attribute directly above has `remember`.
     pub(super) remembers: bool,
-    /// Whether another macro has wrapped their expansion. The other fields are then `false`.
+    /// Whether the attribute directly above would finish the body of a handler.
+    pub(super) may_be_handler: bool,
+    /// Whether another macro has wrapped their expansion. The first three fields are then `false`.
     pub(super) is_wrapped: bool,
 }
 
@@ -24,6 +26,7 @@ impl Earlier {
         let has = |name| body.clone().into_iter().any(|tree| is_name(&tree, name));
         if !has("__lock_guard") {
             return contains(body.clone(), "__lock_guard").then(|| Self {
+                may_be_handler: contains(body.clone(), "__lock_kind"),
                 is_wrapped: true,
                 ..Self::default()
             });
@@ -32,6 +35,7 @@ impl Earlier {
             has_transaction: contains(body.clone(), "__lock_lent"),
             is_job: ["cron", "every", "tick", "around_job"].into_iter().any(has),
             remembers: has("remember"),
+            may_be_handler: has("__lock_kind"),
             is_wrapped: false,
         })
     }

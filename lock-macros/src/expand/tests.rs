@@ -114,7 +114,7 @@ fn a_function_without_a_return_value() {
 fn a_job_with_a_period() {
     expands_to(
         "job",
-        &quote!(key = "report", ttl = "30s", every = "5m"),
+        &quote!(key = "report", ttl = "30s", every = "5m", max_hold = "1m"),
         &quote! {
             async fn report() -> Result<(), Failure> { write().await }
         },

@@ -26,6 +26,13 @@ impl Piece<'_> {
 ///
 /// Returns a message if the template is invalid. The syntax of format specs is left for `format!` to check.
 pub(super) fn split(template: &str) -> Result<Vec<Piece<'_>>, String> {
+    let pieces = split_format(template)?;
+    pieces.iter().try_for_each(check_names)?;
+    Ok(pieces)
+}
+
+/// Like [`split`], but allows positional placeholders.
+pub(super) fn split_format(template: &str) -> Result<Vec<Piece<'_>>, String> {
     let mut pieces = Vec::new();
     let mut text = String::new();
     let mut rest = template;
@@ -60,6 +67,13 @@ fn placeholder(text: &str) -> Result<(Piece<'_>, &str), String> {
     let (value, rest) = (text[..end].trim(), &text[end..]);
     let end = spec_end(rest).ok_or_else(unclosed)?;
     let spec = rest[..end].trim_end();
+    Ok((Piece::Placeholder { value, spec }, &rest[end + 1..]))
+}
+
+fn check_names(piece: &Piece<'_>) -> Result<(), String> {
+    let Piece::Placeholder { value, spec } = *piece else {
+        return Ok(());
+    };
     if value == "_" || value.chars().all(|c| c.is_ascii_digit()) {
         return Err(format!(
             "`{{{value}{spec}}}` has no parameter name: write one, as in `{{id}}`"
@@ -70,7 +84,7 @@ fn placeholder(text: &str) -> Result<(Piece<'_>, &str), String> {
             "`{{{value}{spec}}}` needs a number or the name of a parameter as its width or precision"
         ));
     }
-    Ok((Piece::Placeholder { value, spec }, &rest[end + 1..]))
+    Ok(())
 }
 
 /// Finds the end of a placeholder's expression: the closing brace, or a colon that is outside brackets and not part of

@@ -36,7 +36,10 @@ impl Service {
                 <Result<
                     _,
                     Failure,
-                > as app::locks::fallback::FromOutage>::from_outage(__lock_error)
+                > as app::locks::fallback::FromOutage>::from_outage(
+                    __lock_error,
+                    __lock_name,
+                )
             };
         }
         let __lock_outcome = app::locks::__private::KeptUntilReleased({
@@ -55,7 +58,10 @@ impl Service {
                 <Result<
                     _,
                     Failure,
-                > as app::locks::fallback::FromOutage>::from_outage(__lock_error)
+                > as app::locks::fallback::FromOutage>::from_outage(
+                    __lock_error,
+                    __lock_name,
+                )
             }
         };
     }

@@ -48,6 +48,7 @@ impl Service {
                             Failure,
                         > as ::lock_runtime::fallback::FromOutage>::from_outage(
                             __lock_error,
+                            __lock_name,
                         )
                     };
                 }
@@ -68,6 +69,7 @@ impl Service {
                             Failure,
                         > as ::lock_runtime::fallback::FromOutage>::from_outage(
                             __lock_error,
+                            __lock_name,
                         )
                     }
                 };

@@ -8,11 +8,13 @@ impl Service {
             let () = __lock_arguments::key;
             let () = __lock_arguments::ttl;
             let () = __lock_arguments::every;
+            let () = __lock_arguments::max_hold;
         }
         let __lock_keys = [::lock_runtime::__private::IntoKey::into_key("report")];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
             .ttl(::lock_runtime::__private::Duration::from_millis(30000u64))
-            .every(::lock_runtime::__private::Duration::from_millis(300000u64));
+            .every(::lock_runtime::__private::Duration::from_millis(300000u64))
+            .max_hold(::lock_runtime::__private::Duration::from_millis(60000u64));
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         if let ::lock_runtime::__private::Err(__lock_error) = __lock_guard
             .acquire()
@@ -21,9 +23,9 @@ impl Service {
             return <Result<
                 (),
                 Failure,
-            > as ::lock_runtime::fallback::Skipped>::skip(__lock_error);
+            > as ::lock_runtime::fallback::Skipped>::skip(__lock_error, __lock_name);
         }
-        let __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
+        let mut __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
             let __lock_body = ::lock_runtime::__private::pin!(
                 async move { if let ::lock_runtime::__private::Some(__lock_value) =
                 ::lock_runtime::__private::None:: < Result < (), Failure > > { return
@@ -31,24 +33,25 @@ impl Service {
             );
             __lock_guard.run(__lock_body).await
         });
-        __lock_guard
-            .finish(
-                __lock_outcome
-                    .0
-                    .as_ref()
-                    .is_ok_and(|__lock_value| <Result<
-                        (),
-                        Failure,
-                    > as ::lock_runtime::fallback::JobResult>::is_success(__lock_value)),
-            )
-            .await;
+        let __lock_succeeded = __lock_guard
+            .judge(
+                &mut __lock_outcome.0,
+                |__lock_value| <Result<
+                    (),
+                    Failure,
+                > as ::lock_runtime::fallback::JobResult>::is_success(__lock_value),
+            );
+        __lock_guard.finish(__lock_succeeded).await;
         return match __lock_outcome.0 {
             ::lock_runtime::__private::Ok(__lock_value) => __lock_value,
             ::lock_runtime::__private::Err(__lock_error) => {
                 <Result<
                     (),
                     Failure,
-                > as ::lock_runtime::fallback::FromOutage>::from_outage(__lock_error)
+                > as ::lock_runtime::fallback::FromOutage>::from_outage(
+                    __lock_error,
+                    __lock_name,
+                )
             }
         };
     }

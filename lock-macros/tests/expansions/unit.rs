@@ -17,7 +17,10 @@ impl Service {
             .acquire()
             .await
         {
-            return <() as ::lock_runtime::fallback::Skipped>::skip(__lock_error);
+            return <() as ::lock_runtime::fallback::Skipped>::skip(
+                __lock_error,
+                __lock_name,
+            );
         }
         let __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
             let __lock_body = ::lock_runtime::__private::pin!(
@@ -31,7 +34,10 @@ impl Service {
         return match __lock_outcome.0 {
             ::lock_runtime::__private::Ok(__lock_value) => __lock_value,
             ::lock_runtime::__private::Err(__lock_error) => {
-                <() as ::lock_runtime::fallback::FromOutage>::from_outage(__lock_error)
+                <() as ::lock_runtime::fallback::FromOutage>::from_outage(
+                    __lock_error,
+                    __lock_name,
+                )
             }
         };
     }

@@ -13,6 +13,8 @@ mod database_outage;
 mod error_sources;
 mod failure;
 pub(crate) mod fallback;
+#[cfg(feature = "macros")]
+pub(crate) mod handler;
 #[cfg(feature = "axum")]
 mod http;
 #[cfg(feature = "remember")]
@@ -29,6 +31,7 @@ mod task;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::{Either, join};
 use futures_util::{FutureExt, TryFutureExt};
@@ -251,6 +254,10 @@ impl Guard {
         let lease = self.lease().shared();
         let ended = match &output {
             Ok(output) if !is_success(output) => Ended::Failed,
+            Ok(_) if lease.may_have_stopped_early() => {
+                output = Err(self.early_stop_error());
+                Ended::Failed
+            }
             Ok(succeeded) if !S::COMMITS => Ended::Succeeded(value.write(succeeded, &lease)),
             Ok(succeeded) => match lease.begin_commit(S::ROLLS_BACK) {
                 Ok(()) => Ended::Succeeded(value.write(succeeded, &lease)),
@@ -369,6 +376,24 @@ impl Guard {
     /// [`finish`](Self::finish), this lets the body run in place.
     pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
         Box::pin(self.acquire_and_find(Nodes, &()).map_ok(drop))
+    }
+
+    /// Turns the success of a job that may have stopped early into an error. Returns whether the run has succeeded.
+    pub fn judge<T>(&self, outcome: &mut Result<T, LockError>, is_success: fn(&T) -> bool) -> bool {
+        let has_succeeded = outcome.as_ref().is_ok_and(is_success);
+        if has_succeeded && self.lease().inner().may_have_stopped_early() {
+            *outcome = Err(self.early_stop_error());
+            return false;
+        }
+        has_succeeded
+    }
+
+    fn early_stop_error(&self) -> LockError {
+        LockError::ShuttingDown {
+            key: self.request.options.first_key(),
+            elapsed: Duration::ZERO,
+            has_started: true,
+        }
     }
 
     /// Records the outcome and releases a plain lock or a job's lock (steps 4 and 5).

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use super::report::{Wait, log_acquisition};
+use super::report::{Wait, log_acquisition, print_unless_logged};
 use super::shared_keys;
 use crate::error::LockError;
 use crate::jobs;
+use crate::jobs::repeat::feedback::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::{LockOptions, Role, Storage};
@@ -83,6 +84,13 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             .acquire_lease(options, &metrics, attempts)
             .await
     };
+    // `lead` and `repeat` try again, instead of returning the error.
+    if let Err(NotAcquired::Error(error)) = &lease
+        && (request.options.role == Role::Leader
+            || request.options.is_job() && Reports::current().is_some())
+    {
+        print_unless_logged(request.options.name, error);
+    }
     log_acquisition(request.options.name, &lease, wait.attempts);
     lease
 }

@@ -11,8 +11,8 @@ use crate::error::ConfigError;
 impl LockManagerBuilder {
     /// Creates a builder from the [environment variables](crate::LockManager::from_env).
     ///
-    /// Later calls override the corresponding variable, except for [`node`](Self::node) and [`nodes`](Self::nodes),
-    /// which add to the list.
+    /// Later calls override the corresponding variable, except for [`node`](Self::node), [`nodes`](Self::nodes) and
+    /// [`accept`](Self::accept), which add to their lists.
     ///
     /// # Errors
     ///
@@ -49,7 +49,8 @@ impl LockManagerBuilder {
             };
 
         let nodes = text("LOCK_NODES")?;
-        let mut builder = Self::new().nodes(&nodes);
+        let mut builder = Self::new().nodes(&nodes).accept(&text("LOCK_ACCEPT")?);
+        builder.is_from_env = true;
         builder.nodes_from_env = builder.nodes.len();
         builder.nodes_have_placeholder = mistakes::has_bracketed_variable(&nodes);
         builder.prefix = text("LOCK_PREFIX")?;

@@ -83,7 +83,8 @@ fn has_comment(value: &str) -> bool {
 }
 
 /// Returns whether `value` contains `${…}`, `$(…)` or `{{…}}`, which are rare even in a random password.
-pub(super) fn has_bracketed_variable(value: &str) -> bool {
+#[must_use]
+pub fn has_bracketed_variable(value: &str) -> bool {
     [("${", "}"), ("$(", ")"), ("{{", "}}")]
         .into_iter()
         .any(|marks| between(value, marks).is_some())

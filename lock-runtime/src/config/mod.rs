@@ -1,5 +1,6 @@
 //! A manager's configuration, which is validated when the manager is built.
 
+mod accept;
 mod characters;
 mod env;
 mod foreign_url;
@@ -21,6 +22,8 @@ use crate::runtime::Runtime;
 use crate::telemetry::{NodeMeter, log};
 use crate::util::wall_clock::WallClock;
 
+pub use accept::{Purpose, for_lockctl};
+pub use mistakes::has_bracketed_variable;
 pub use node_spec::{NodeSpec, memory};
 
 use node_spec::{ParsedNode, read_all};
@@ -44,6 +47,7 @@ const MIN_MAX_TTL: Duration = Duration::from_millis(10);
 /// A builder for a [`LockManager`](crate::LockManager), created by
 /// [`LockManager::builder`](crate::LockManager::builder) or [`from_env`](Self::from_env).
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 #[must_use = "a builder does nothing until it is built"]
 pub struct LockManagerBuilder {
     nodes: Vec<NodeSpec>,
@@ -54,6 +58,12 @@ pub struct LockManagerBuilder {
     nodes_have_placeholder: bool,
     prefix: String,
     is_prefix_from_env: bool,
+    /// Whether the code has set the prefix, so that an empty one is deliberate.
+    allows_empty_prefix: bool,
+    /// The words of `LOCK_ACCEPT` and [`accept`](Self::accept).
+    accepted: Vec<String>,
+    purpose: Purpose,
+    pub(crate) is_from_env: bool,
     max_ttl: Duration,
     node_timeout: Option<Duration>,
     fences: Fences,
@@ -70,6 +80,10 @@ impl LockManagerBuilder {
             nodes_have_placeholder: false,
             prefix: String::new(),
             is_prefix_from_env: false,
+            allows_empty_prefix: false,
+            accepted: Vec::new(),
+            purpose: Purpose::Lock,
+            is_from_env: false,
             max_ttl: DEFAULT_MAX_TTL,
             node_timeout: None,
             fences: Fences::default(),
@@ -93,7 +107,10 @@ impl LockManagerBuilder {
         NodeSpec::list(list).into_iter().fold(self, Self::node)
     }
 
-    /// Sets a prefix for every key, so that locks do not collide with other data in Redis. By default, there is none.
+    /// Sets a prefix for every key, so that locks do not collide with other data or other environments.
+    ///
+    /// It is required, unless all nodes are [in memory](memory) and added in code, or `no-prefix` is
+    /// [accepted](Self::accept). **A service that has run without a prefix must stay without one**, so pass `""` there.
     ///
     /// The prefix is used verbatim. Quotes, line endings and other text that is rejected in `LOCK_PREFIX` only log a
     /// warning here.
@@ -101,6 +118,7 @@ impl LockManagerBuilder {
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = prefix.into();
         self.is_prefix_from_env = false;
+        self.allows_empty_prefix = true;
         self
     }
 
@@ -164,12 +182,14 @@ impl LockManagerBuilder {
     }
 
     /// Validates the configuration and starts connecting in the background. Returns the quorum and `max_ttl`.
-    pub(crate) fn connect(self) -> Result<(Quorum, Duration), ConfigError> {
+    pub(crate) fn connect(mut self) -> Result<(Quorum, Duration), ConfigError> {
         let node_timeout = self.node_timeout_or_default();
         self.check_numbers(node_timeout)?;
         self.check_prefix()?;
         let count = self.nodes.len();
-        let read = read_all(self.nodes, self.nodes_from_env)?;
+        let read = read_all(std::mem::take(&mut self.nodes), self.nodes_from_env)?;
+        let risks = self.check_risks(&read)?;
+        let tolerated = self.tolerated(&risks);
         if self.nodes_have_placeholder {
             mistakes::warn("LOCK_NODES", mistakes::TEMPLATE);
         }
@@ -218,13 +238,13 @@ impl LockManagerBuilder {
                 .unwrap_or_default(),
             drivers: drivers.clone(),
             meter: Arc::new(NodeMeter::new(&server.name)),
-            warned_of_eviction: Arc::default(),
+            accepted: tolerated.clone(),
             servers: NodeServers::new(&server_ids, &server.name),
             name: server.name,
             endpoint: server.endpoint,
             login: server.login,
             tls: server.connector,
-            replicas: server.replicas,
+            replicas: server.replicas.unwrap_or(0),
             node_timeout,
             // Disable the restart guard for a single node, whose vote always counts.
             max_ttl: (count > 1).then_some(self.max_ttl),
@@ -247,6 +267,7 @@ impl LockManagerBuilder {
             .collect();
         let mut quorum = Quorum::new(nodes, node_timeout, &self.prefix, self.fences, runtime);
         quorum.wall_clock = wall_clock;
+        quorum.risks = risks;
         quorum.start_with(servers, RedisNode::connected);
         quorum.reserved_memory.max_result_size = self.max_result_size;
         quorum.label = self.holder_label.map(Arc::from);

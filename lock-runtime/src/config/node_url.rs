@@ -27,7 +27,7 @@ pub(super) struct NodeUrl {
     /// The TLS connector. It is set after parsing, once the TLS files have been loaded.
     pub(super) connector: Option<Arc<Connector>>,
     /// How many Redis replicas must acknowledge a lock.
-    pub(super) replicas: usize,
+    pub(super) replicas: Option<usize>,
 }
 
 /// The TLS options of a URL. The files are in PEM format.
@@ -325,7 +325,7 @@ fn check_authority(rest: &str, kind: UrlKind) -> Result<(), &'static str> {
 /// The options in a URL's query string.
 #[derive(Default)]
 struct Options {
-    replicas: usize,
+    replicas: Option<usize>,
     password_file: Option<PathBuf>,
     sentinel: RedisConnectionInfo,
     tls: Option<TlsFiles>,
@@ -352,7 +352,8 @@ impl Options {
                 "protocol" if ["2", "3", "resp2", "resp3"].contains(&&*value) => {}
                 "protocol" => return Err("protocol must be 2, 3, resp2 or resp3"),
                 "replicas" => {
-                    options.replicas = value.parse().map_err(|_| "replicas must be a number")?;
+                    let replicas = value.parse().map_err(|_| "replicas must be a number")?;
+                    options.replicas = Some(replicas);
                 }
                 "sentinel_user" if kind == UrlKind::Sentinels => {
                     options.sentinel = options.sentinel.set_username(value);

@@ -6,7 +6,7 @@
 use super::failure::Cause;
 use super::statements::{BEGIN_TABLE_CHANGE, HAS_ACCESS, HAS_ROW_SECURITY, OWN_PRIVILEGES};
 use super::{DatabaseError, Dialect, Session};
-use crate::telemetry::log;
+use crate::telemetry::{log, log_or_print};
 
 pub(crate) const FIX: &str = "as the table's owner, grant the service's own role SELECT, INSERT, UPDATE and DELETE on it, \
     and then run `REVOKE ALL ON lock_claims_v1 FROM PUBLIC, anon, authenticated`, or enable row-level security";
@@ -57,7 +57,12 @@ async fn has_access(session: &mut impl Session, role: ApiRole) -> Result<bool, D
 pub(super) async fn revoke_access(session: &mut impl Session) -> Result<(), DatabaseError> {
     match try_revoke_access(session).await {
         Err(error) if Cause::of(&error) != Cause::Down => {
-            log!(error, %error, "cannot check or revoke the access of anon and authenticated to lock_claims_v1");
+            let error = tracing::field::display(error);
+            log_or_print!(
+                error,
+                error,
+                "cannot check or revoke the access of anon and authenticated to lock_claims_v1"
+            );
             Ok(())
         }
         result => result,
@@ -66,12 +71,17 @@ pub(super) async fn revoke_access(session: &mut impl Session) -> Result<(), Data
 
 async fn try_revoke_access(session: &mut impl Session) -> Result<(), DatabaseError> {
     for role in roles_with_access(session).await? {
-        revoke(session, role).await?;
+        match revoke(session, role).await {
+            // For example, the role has granted its privileges to another. The error below names the remedy.
+            Err(error) if Cause::of(&error) != Cause::Down => session.rollback().await?,
+            result => result?,
+        }
         if has_access(session, role).await? {
-            log!(
+            let (role, fix) = (role.name, FIX);
+            log_or_print!(
                 error,
-                role = role.name,
-                fix = FIX,
+                role,
+                fix,
                 "a role of the database's HTTP API can read or delete the records in lock_claims_v1"
             );
         } else {

@@ -29,7 +29,7 @@ use crate::lease::{LeaseInner, MarkTable};
 use crate::node::Content;
 use crate::options::LockOptions;
 use crate::quorum::{Marks, Quorum};
-use crate::telemetry::{CALL_LINES, log};
+use crate::telemetry::{CALL_LINES, log_or_print};
 use crate::token::LockOwner;
 use crate::util::time::Backoff;
 
@@ -139,7 +139,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 && let Some(left_out) = CALL_LINES.may_log(name, "not stored later")
             {
                 let reason = format!("the process no longer tries: {}", Redacted(&error));
-                log!(error, name, reason, left_out, "result not stored");
+                log_or_print!(error, name, reason, left_out, "result not stored");
             }
             drop((permit, shutdown_guard));
         });

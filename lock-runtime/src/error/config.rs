@@ -50,14 +50,14 @@ pub enum ConfigError {
     #[error("{0}")]
     OutOfRange(String),
 
-    /// An environment variable is invalid.
+    /// An environment variable is invalid, or the prefix is missing.
     ///
     /// Env files and templates can leave stray text in a value. A prefix is rejected rather than cleaned up, because
     /// changing it would change every key.
     ///
     /// | The value has | `LOCK_PREFIX` | Other variables |
     /// |---|---|---|
-    /// | No characters | no prefix | treated as unset |
+    /// | No characters | rejected, unless `no-prefix` is [accepted](crate::LockManagerBuilder::accept) | treated as unset |
     /// | Surrounding quotes, spaces, a line ending or a byte order mark | rejected | trimmed |
     /// | A comment: `shop: # all`, `shop:#all` | rejected | rejected |
     /// | A placeholder: `${APP}`, `$APP`, `$(APP)`, `%APP%`, `{{ app }}`, `<app>` | rejected | rejected |

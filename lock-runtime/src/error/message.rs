@@ -80,10 +80,7 @@ impl LockError {
             Self::Unreadable { reason, .. } => {
                 write!(f, "{lock} has an unreadable record: {reason}")
             }
-            Self::ShuttingDown { .. } => write!(
-                f,
-                "{lock:#} not acquired: the lock manager is shutting down"
-            ),
+            Self::ShuttingDown { has_started, .. } => lock.in_shutdown(f, *has_started),
             Self::Overloaded { reason, .. } => write!(
                 f,
                 "{lock:#} not acquired: the lock manager is overloaded: {reason}"
@@ -182,6 +179,20 @@ impl fmt::Display for Redacted<'_, ReleaseError> {
 struct Subject<'a>(Option<&'a LockKey>);
 
 impl Subject<'_> {
+    fn in_shutdown(&self, f: &mut fmt::Formatter<'_>, has_started: bool) -> fmt::Result {
+        if has_started {
+            write!(
+                f,
+                "{self} was released early: the job stopped for a shutdown, so this run does not count as done"
+            )
+        } else {
+            write!(
+                f,
+                "{self:#} not acquired: the lock manager is shutting down"
+            )
+        }
+    }
+
     /// Most reasons continue the sentence, as in "lock not acquired". The others need words between them and the key.
     fn without_quorum(
         &self,

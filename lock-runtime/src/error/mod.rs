@@ -202,13 +202,16 @@ pub enum LockError {
         reason: Arc<str>,
     },
 
-    /// The manager is [shutting down](crate::LockManager::shutdown) and accepts no new calls.
+    /// The manager is [shutting down](crate::LockManager::shutdown) and accepts no new calls. A job with `cron` or
+    /// `tick` also returns this instead of `Ok` if its body has seen the shutdown, because that run must be repeated.
     #[non_exhaustive]
     ShuttingDown {
         /// The lock key.
         key: LockKey,
         /// How long the call waited.
         elapsed: Duration,
+        #[doc(hidden)]
+        has_started: bool,
     },
 
     /// The manager already holds or is waiting for 500,000 locks, or cannot renew any more in time. It keeps the locks
@@ -465,6 +468,7 @@ impl LockError {
         Self::ShuttingDown {
             key: key.clone(),
             elapsed: Duration::ZERO,
+            has_started: false,
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use crate::lease::LeaseInner;
 use crate::lease::job_run::BodyEnd;
 use crate::quorum::Schedule;
-use crate::telemetry::{CALL_LINES, log};
+use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
 use crate::util::wall_clock::{after, span};
 
@@ -64,19 +64,6 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     } else {
         log!(debug, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
     }
-    // A job with `every` has no due time to miss, and its next run continues the work.
-    let is_periodic = matches!(lease.options.schedule, Some(Schedule::Every(_)));
-    if lease.run.has_seen_shutdown.load(Ordering::Acquire)
-        && !is_periodic
-        && let Some(left_out) = CALL_LINES.may_log(name, "ok after shutdown")
-    {
-        log!(warn,
-            name,
-            due = %due_text(lease),
-            left_out,
-            "job returned Ok after it saw the shutdown, so it counts as done; a job that stops early must return Err"
-        );
-    }
 }
 
 /// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the
@@ -131,9 +118,11 @@ pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
     if can_start_elsewhere(lease) {
         log!(info, name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
     } else {
-        log!(error,
+        let due = tracing::field::display(due_text(lease));
+        log_or_print!(
+            error,
             name,
-            due = %due_text(lease),
+            due,
             error,
             "job stopped for a shutdown after its catch-up window had closed, so no replica continues it; \
              request a run with `lockctl rerun KEY --now --yes`, where KEY is the job's `key` argument and not its name"

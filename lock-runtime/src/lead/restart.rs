@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::{Lead, Term};
 use crate::error::{LockError, panic_text, without_keys};
 use crate::jobs::AsyncMethod;
-use crate::telemetry::log;
+use crate::telemetry::log_or_print;
 use crate::util::time::now;
 
 /// The backoff after the first failure. It is long enough for a standby to notice the release and win the next term.
@@ -138,7 +138,7 @@ impl RestartingLead {
         let options = &self.0.request.options;
         let name = options.name;
         let error = without_keys(error, &options.keys);
-        log!(
+        log_or_print!(
             error,
             name,
             error,

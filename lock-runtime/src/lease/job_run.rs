@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime};
 
 use super::{LeaseInner, current};
 use crate::node::LockOwner;
+use crate::quorum::Schedule;
 
 #[derive(Debug, Default)]
 pub(crate) struct JobRun {
@@ -23,7 +24,7 @@ pub(crate) struct JobRun {
     /// Whether `repeat` was dropped while the body was running.
     pub(crate) lost_its_repeat: AtomicBool,
     /// Whether a lease has told the body about a shutdown.
-    pub(crate) has_seen_shutdown: AtomicBool,
+    has_seen_shutdown: AtomicBool,
     pub(crate) is_end_logged: AtomicBool,
 }
 
@@ -58,6 +59,13 @@ impl LeaseInner {
         for job in self.jobs().take(1).chain(around_caller) {
             job.run.has_seen_shutdown.store(true, Ordering::Release);
         }
+    }
+
+    /// Whether this is a job whose body has seen the shutdown, so that even its `Ok` may leave work undone. A job with
+    /// `every` is exempt, because its next run continues that work.
+    pub(crate) fn may_have_stopped_early(&self) -> bool {
+        self.run.has_seen_shutdown.load(Ordering::Acquire)
+            && !matches!(self.options.schedule, Some(Schedule::Every(_)))
     }
 
     /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use super::{Lease, LeaseInner, current};
 use crate::error::LockError;
-use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log, report};
+use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log, log_or_print, report};
 
 /// The state of a lease's point of no return.
 #[derive(Debug, Default)]
@@ -182,7 +182,7 @@ impl LeaseInner {
         let name = self.options.name;
         self.metrics.result(ResultOutcome::InDoubt);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {
-            report(move || log!(error, name, reason, left_out, "key in doubt"));
+            report(move || log_or_print!(error, name, reason, left_out, "key in doubt"));
         }
     }
 }

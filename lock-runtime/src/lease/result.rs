@@ -8,7 +8,7 @@ use crate::lease::LeaseInner;
 use crate::local_queue::Turn;
 use crate::node::{Content, Kind, StoredValue};
 use crate::quorum::{Grant, Proposed};
-use crate::telemetry::{CALL_LINES, ResultOutcome, log, report};
+use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print, report};
 
 /// Receives the stored result if the nodes chose another run's result. Otherwise, the channel closes once the caller
 /// may return its own.
@@ -81,6 +81,6 @@ fn log(name: &'static str, outcome: ResultOutcome) {
         _ => return,
     };
     if let Some(left_out) = CALL_LINES.may_log(name, outcome.label()) {
-        report(move || log!(error, name, reason, left_out, "result not stored"));
+        report(move || log_or_print!(error, name, reason, left_out, "result not stored"));
     }
 }

@@ -1,11 +1,18 @@
 //! The manager that guarded functions use, unless the attribute names another one.
 
+use std::sync::{Arc, Mutex, Weak};
+
 use once_cell::sync::OnceCell;
 
-use super::LockManager;
+use super::{LockManager, ManagerInner};
 use crate::error::{AlreadyInstalled, ConfigError, LockError};
+use crate::util::mutex::Locked;
 
 static INSTALLED: OnceCell<Installed> = OnceCell::new();
+
+/// The last manager from `from_env` that has begun to shut down. While it exists, it takes the place of an implicit
+/// manager that has not been created yet, which would accept calls that no shutdown waits for.
+static STOPPING: Mutex<Weak<ManagerInner>> = Mutex::new(Weak::new());
 
 struct Installed {
     manager: LockManager,
@@ -22,10 +29,14 @@ pub(crate) fn scoped() -> Option<LockManager> {
     SCOPED.try_with(LockManager::clone).ok()
 }
 
-/// Returns the global manager if it was created from `LOCK_NODES` rather than installed explicitly.
-pub(super) fn implicit() -> Option<&'static LockManager> {
-    let installed = INSTALLED.get()?;
-    installed.is_implicit.then_some(&installed.manager)
+/// Records that `manager` is shutting down. Returns the global manager if that is another one, and was created from
+/// `LOCK_NODES` rather than installed explicitly.
+pub(super) fn implicit_beside(manager: &Arc<ManagerInner>) -> Option<&'static Arc<ManagerInner>> {
+    if manager.is_from_env {
+        *STOPPING.locked() = Arc::downgrade(manager);
+    }
+    let implicit = INSTALLED.get().filter(|installed| installed.is_implicit)?;
+    Some(&implicit.manager.inner).filter(|other| !Arc::ptr_eq(other, manager))
 }
 
 /// Installs the global manager that guarded functions use.
@@ -67,6 +78,15 @@ pub fn install(manager: LockManager) -> Result<(), AlreadyInstalled> {
 pub fn installed() -> Result<LockManager, LockError> {
     if let Some(scoped) = scoped() {
         return Ok(scoped);
+    }
+    if let Some(installed) = INSTALLED.get() {
+        return Ok(installed.manager.clone());
+    }
+
+    // The mutex stays locked, so that a shutdown either prevents the new manager or finds it.
+    let stopping = STOPPING.locked();
+    if let Some(inner) = stopping.upgrade() {
+        return Ok(LockManager { inner });
     }
     let from_env = || {
         LockManager::from_env().map(|manager| Installed {

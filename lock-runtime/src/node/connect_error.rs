@@ -68,6 +68,15 @@ pub enum DownCause {
     TooManyClients,
     /// A proxy closes the connection when it receives an unknown command, as twemproxy does.
     UnsupportedProxy,
+    /// The server evicts keys or does not report its restarts, and that risk is not
+    /// [accepted](crate::LockManagerBuilder::accept).
+    Unsafe,
+}
+
+impl ConnectError {
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.cause == DownCause::Unsafe
+    }
 }
 
 impl DownCause {
@@ -78,12 +87,13 @@ impl DownCause {
         }
     }
 
-    /// Whether the node points to a Redis server of the wrong kind, such as a replica, or to another node's server.
+    /// Whether the node points to a Redis server of the wrong kind, such as a replica or an unsafe one, or to another
+    /// node's server.
     pub(crate) fn is_wrong_server(self) -> bool {
-        use DownCause::{InCluster, IsReplica, IsSentinel, NotInCluster, SameServer};
+        use DownCause::{InCluster, IsReplica, IsSentinel, NotInCluster, SameServer, Unsafe};
         matches!(
             self,
-            IsReplica | SameServer | IsSentinel | InCluster | NotInCluster
+            IsReplica | SameServer | IsSentinel | InCluster | NotInCluster | Unsafe
         )
     }
 }

@@ -8,6 +8,7 @@ mod memory;
 pub(crate) mod redis;
 mod reply;
 mod request;
+pub(crate) mod risks;
 mod scanned;
 mod stored;
 pub(crate) mod watch;
@@ -94,6 +95,15 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     /// The earliest missed deadline among the requests that the shard's server has yet to respond to.
     fn overdue_since(&self, _: ShardId) -> Option<Instant> {
         None
+    }
+
+    /// Waits for the node's connection attempts. If several servers fail, a refusal takes precedence.
+    #[cfg(feature = "signal")]
+    fn wait_connected(
+        self: Arc<Self>,
+        _: Deadline,
+    ) -> BoxFuture<'static, Result<(), connect_error::ConnectError>> {
+        Box::pin(ready(Ok(())))
     }
 
     /// Why the shard's server cannot vote right now, if that is known without sending a request.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::log;
+use super::log_or_print;
 use super::{CALL_LINES, CallMetrics, Counters, Loss, report};
 
 #[cfg(test)]
@@ -55,7 +55,7 @@ impl CallLosses {
         let name = self.name;
         if let Some(left_out) = CALL_LINES.may_log(name, "vanished") {
             report(move || {
-                log!(
+                log_or_print!(
                     error,
                     name,
                     left_out,

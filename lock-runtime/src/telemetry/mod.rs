@@ -13,6 +13,7 @@ mod metrics;
 mod recent_reasons;
 mod span;
 mod stats;
+mod stderr;
 
 #[cfg(any(feature = "metrics", feature = "metrics-025"))]
 pub use metrics::buckets;
@@ -38,3 +39,4 @@ pub(crate) use span::{CallSpan, has_subscriber};
 #[cfg(test)]
 pub(crate) use stats::Counter;
 pub(crate) use stats::Counters;
+pub(crate) use stderr::{log_or_print, logs_errors, print};

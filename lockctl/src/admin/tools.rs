@@ -1,5 +1,6 @@
 //! Calls the library's administrative operations on the nodes, and also on the database if one is configured.
 
+use lock_runtime::__private::Purpose;
 use lock_runtime::admin::{Inspection, Listing, Report};
 use lock_runtime::{LockError, LockKey, LockManager};
 
@@ -44,19 +45,17 @@ macro_rules! dispatch {
 }
 
 impl Tools {
-    pub(super) async fn new(settings: &Settings) -> Result<Self, Exit> {
+    pub(super) async fn new(settings: &Settings, purpose: Purpose) -> Result<Self, Exit> {
         let pool = match settings.database()? {
             Some(url) => Some(pool(&url).await?),
             None => None,
         };
-        Ok(Self {
-            pool,
-            ..Self::without_database(settings)?
-        })
+        let locks = settings.manager(purpose)?;
+        Ok(Self { locks, pool })
     }
 
     pub(super) fn without_database(settings: &Settings) -> Result<Self, Exit> {
-        let locks = settings.manager()?;
+        let locks = settings.manager(Purpose::Repair)?;
         Ok(Self { locks, pool: None })
     }
 

@@ -4,8 +4,10 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{ArgGroup, value_parser};
+use lock_runtime::__private::has_bracketed_variable;
 use lock_runtime::{Cron, CronError, LockManager, LockRequest, OnLost, Once, Tick};
 
+use super::zone;
 use crate::exit::{Exit, USAGE};
 use crate::key::warn_of_invisible_characters;
 use crate::settings::duration;
@@ -17,7 +19,7 @@ Join commands with &&, and write a pipeline as -- bash -o pipefail -c '…', or 
 The command's environment has LOCK_KEY and a fencing token in LOCK_FENCE.
 With --cron, or a timestamp as --tick, LOCK_DUE is the due time.
 With --permits, LOCK_PERMIT replaces LOCK_FENCE.
-If the lock is lost, the command's process group receives SIGTERM, then SIGKILL before the lease expires.
+If the lock is lost, the command and its descendants receive SIGTERM, then SIGKILL before the lease expires.
 If Redis has deleted the lock and a renewal restores it, lockctl only prints an error.
 
 lockctl exits with the command's status, or with one of these:
@@ -30,6 +32,10 @@ lockctl exits with the command's status, or with one of these:
   - 75: The lock is busy.
   - 126: The command cannot be executed.
   - 127: The command was not found.";
+
+const UNEXPANDED_KEY: &str = "--key contains ${…}, $(…) or {{…}}, so a variable was not filled in and all its values would \
+    share one lock; define the variable, or expand it in a shell, with double quotes. If a job has run under this key, \
+    first record its last run under the corrected key, as docs/recipes/jobs.md shows for a move from another scheduler";
 
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP, group = ArgGroup::new("schedule"))]
@@ -78,7 +84,7 @@ pub(crate) struct Options {
     /// Run the job successfully once per due time of a cron expression, such as '0 3 * * *'
     #[arg(long, help_heading = "Jobs", group = "schedule")]
     cron: Option<String>,
-    /// The time zone for --cron, such as Europe/Berlin [default: UTC]
+    /// The time zone for --cron, such as Europe/Berlin [default: UTC, with --repeat or if the machine's zone has the same due times]
     #[arg(long, help_heading = "Jobs")]
     zone: Option<String>,
     /// How long after its due time a --cron run may still start [default: 1h]
@@ -110,13 +116,25 @@ impl Options {
                 "--permits needs exactly one --key; take the other keys with a second lockctl",
             ));
         }
-        if let Some(Err(error)) = self.schedule() {
-            return Err(Exit::new(USAGE, error));
+        if let Some(schedule) = self.schedule() {
+            let schedule = schedule.map_err(|error| Exit::new(USAGE, error))?;
+            // Without `--repeat`, another scheduler starts the run, usually by the machine's zone.
+            if !self.repeat && !self.has_zone() {
+                zone::check_same_as_local(&schedule)?;
+            }
         }
         for key in &self.key {
+            if has_bracketed_variable(key) {
+                return Err(Exit::new(USAGE, UNEXPANDED_KEY));
+            }
             warn_of_invisible_characters(key);
         }
         Ok(())
+    }
+
+    fn has_zone(&self) -> bool {
+        // In a valid expression, only `CRON_TZ=` and `TZ=` have this character.
+        self.zone.is_some() || self.cron.as_ref().is_some_and(|cron| cron.contains('='))
     }
 
     /// Returns the `--cron` expression in the time zone that applies to it.

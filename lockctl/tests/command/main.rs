@@ -12,6 +12,7 @@ mod faults;
 mod jobs;
 mod list;
 mod permits;
+mod refusals;
 mod rerun;
 mod run;
 mod site;

@@ -80,7 +80,7 @@ fn each_command_of_the_runbook_works_without_a_prefix() {
     {
         let command = command.replace("sleep 7200", "sleep 0");
         let output = site
-            .shell(&format!("LOCK_PREFIX= {command}"))
+            .shell(&format!("LOCK_PREFIX= LOCK_ACCEPT=no-prefix {command}"))
             .output()
             .unwrap();
         assert!(

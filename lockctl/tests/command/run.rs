@@ -251,12 +251,13 @@ async fn without_a_ttl_the_lock_lasts_for_30_seconds_or_half_of_the_period() {
 
 /// Cron mails all output, so a warning would arrive after every run.
 #[test]
-fn a_server_that_evicts_keys_causes_no_output() {
+fn accepted_eviction_causes_no_output() {
     let site = Site::start(1);
     let server = &site.fleet.servers()[0];
     server.set_config("maxmemory", "64mb");
     server.set_config("maxmemory-policy", "allkeys-lru");
     for line in ["$RUN -- true", "$RUN --wait 10s -- true"] {
-        assert_eq!(site.assert(line, 0), (String::new(), String::new()));
+        let line = format!("LOCK_ACCEPT=eviction {line}");
+        assert_eq!(site.assert(&line, 0), (String::new(), String::new()));
     }
 }

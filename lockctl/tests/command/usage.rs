@@ -69,7 +69,11 @@ fn bad_input_gets_one_sentence_and_its_status() {
         ),
         ("$RUN -- lockctl list", 64, "--pass-nodes"),
         ("LOCK_MAX_TTL=60 $RUN -- echo ran", 64, "LOCK_MAX_TTL"),
-        ("LOCK_PREFIX= lockctl list", 64, "needs a prefix"),
+        (
+            "LOCK_PREFIX= LOCK_ACCEPT=no-prefix lockctl list",
+            64,
+            "needs a prefix",
+        ),
         ("lockctl check >/dev/full", 71, "cannot write"),
         ("$RUN --key 'k\r' -- true", 0, "invisible"),
         ("$RUN -- 'echo ran'", 127, "sh -c"),

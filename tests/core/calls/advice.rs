@@ -53,6 +53,7 @@ fn the_hosts_of_a_cluster_or_of_sentinels_belong_in_one_url() {
     for (scheme, path) in [("redis+cluster", ""), ("redis+sentinel", "/group")] {
         let nodes = format!("{scheme}://127.0.0.1:1{path},{scheme}://127.0.0.1:2{path}");
         let error = LockManager::builder()
+            .prefix("")
             .nodes(&nodes)
             .build()
             .unwrap_err()
@@ -78,7 +79,10 @@ async fn a_sentinel_that_requires_a_password_names_its_option() {
     let sentinels = options.sentinel_login("locks", "s3ntinel").start().await;
     let url = sentinels.url(sentinels.group());
     let (url, _credentials) = url.split_once('?').unwrap();
-    let locks = patient_builder().node(url).build().unwrap();
+    let locks = patient_builder()
+        .node(format!("{url}?replicas=0"))
+        .build()
+        .unwrap();
     let error = eventually_async(DEADLINE, "a sentinel responds", || async {
         let error = locks.lock("k").acquire().await.unwrap_err().to_string();
         if error.contains("NOAUTH") {

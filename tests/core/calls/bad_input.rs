@@ -302,7 +302,13 @@ mod nodes {
 
     #[test]
     fn errors_name_the_wrong_node_of_a_list() {
-        let build = |list: &str| LockManager::builder().nodes(list).build().map(drop);
+        let build = |list: &str| {
+            LockManager::builder()
+                .prefix("")
+                .nodes(list)
+                .build()
+                .map(drop)
+        };
         for empty in ["", " ", ",", " , ,, "] {
             assert_eq!(build(empty), Err(ConfigError::NoNodes), "{empty:?}");
         }
@@ -446,7 +452,8 @@ mod nodes {
             let nodes: Vec<_> = (0..nodes).map(|_| memory()).collect();
             let manager = || {
                 let nodes = nodes.iter().cloned();
-                let builder = nodes.fold(LockManager::builder(), LockManagerBuilder::node);
+                let builder =
+                    nodes.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
                 builder.build().expect("a valid configuration")
             };
             assert_exclusive(&manager(), &manager()).await;

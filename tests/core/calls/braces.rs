@@ -9,22 +9,22 @@ async fn pay(user: &str, key: &str) -> Result<String, LockError> {
     Ok(format!("receipt of {user}"))
 }
 
-#[distributed_lock(key = "{tenant}", ttl = "1m", every = "1h", on_busy = error)]
+#[distributed_lock(key = "{tenant}", ttl = "1m", every = "1h", on_busy = error, max_hold = "30d")]
 async fn template(tenant: &str) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = tenant, ttl = "1m", every = "1h", on_busy = error)]
+#[distributed_lock(key = tenant, ttl = "1m", every = "1h", on_busy = error, max_hold = "30d")]
 async fn parameter(tenant: &str) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = tenant.0.clone(), ttl = "1m", every = "1h", on_busy = error)]
+#[distributed_lock(key = tenant.0.clone(), ttl = "1m", every = "1h", on_busy = error, max_hold = "30d")]
 async fn field(tenant: (String,)) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = format!("{}", tenant.trim()), ttl = "1m", every = "1h", on_busy = error)]
+#[distributed_lock(key = format!("{}", tenant.trim()), ttl = "1m", every = "1h", on_busy = error, max_hold = "30d")]
 async fn formatted(tenant: &str) -> Result<(), LockError> {
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
-#[distributed_lock(key = "failing", ttl = "30s", cron = "@daily", on_busy = error)]
+#[distributed_lock(key = "failing", ttl = "30s", cron = "@daily", on_busy = error, max_hold = "30d")]
 async fn failing() -> anyhow::Result<()> {
     work().await;
     anyhow::bail!("no database")
@@ -62,7 +62,7 @@ async fn attempts_count_inside_a_function_with_remember() {
 
 #[tokio::test(start_paused = true)]
 async fn an_invalid_key_is_logged_and_the_other_jobs_continue() {
-    #[distributed_lock(key = "{tenant}", ttl = "30s", cron = "@daily")]
+    #[distributed_lock(key = "{tenant}", ttl = "30s", cron = "@daily", max_hold = "30d")]
     async fn bill(tenant: &str) -> Result<(), LockError> {
         work().await;
         Ok(())

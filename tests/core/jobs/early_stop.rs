@@ -1,8 +1,9 @@
-//! A job that returns `Ok` after it has seen a shutdown counts as done, so it logs a warning.
+//! A job that returns `Ok` after it has seen a shutdown does not count as done, so another replica runs it.
 
 use super::pods::*;
-use lock_runtime::{Lease, LockError, distributed_lock};
+use lock_runtime::{Lease, LockError, LockManager, distributed_lock, installed};
 use lock_tests::logs;
+use std::sync::Arc;
 use tokio::time::sleep;
 
 const FIRST: u32 = 1;
@@ -13,22 +14,24 @@ async fn until_shutdown(lease: &Lease) {
     }
 }
 
-/// Shuts down during the job, and returns the number of new warnings.
-async fn warnings(job: impl Future) -> usize {
-    let count = || logged("WARN message=job returned Ok after it saw the shutdown").len();
+/// Shuts down during the job.
+async fn with_shutdown<T>(job: impl Future<Output = T>) -> T {
     logs::capture();
-    let (before, locks) = (count(), pod());
+    let locks = pod();
     let shutdown = async {
         sleep(5 * SECOND).await;
         locks.shutdown(MINUTE).await
     };
-    tokio::join!(locks.scope(job), shutdown);
-    count() - before
+    tokio::join!(locks.scope(job), shutdown).0
+}
+
+async fn is_done(key: &str) -> bool {
+    pod().inspect(key).await.unwrap().last_run.is_some()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cron_or_tick_job_warns_once_however_it_has_seen_the_shutdown() {
-    #[distributed_lock(key = "polls", cron = "@daily", lease = lease)]
+async fn a_cron_or_tick_job_stays_unfinished_however_it_has_seen_the_shutdown() {
+    #[distributed_lock(key = "polls", cron = "@daily", lease = lease, max_hold = "30d")]
     async fn polls() {
         until_shutdown(lease).await;
     }
@@ -55,21 +58,67 @@ async fn a_cron_or_tick_job_warns_once_however_it_has_seen_the_shutdown() {
         tokio::join!(item(1), item(2), item(3));
     }
 
-    assert_eq!(warnings(items()).await, 1);
-    assert_eq!(warnings(polls()).await, 1);
-    assert_eq!(warnings(waits()).await, 1);
-    assert_eq!(warnings(job_below()).await, 1);
-    assert_eq!(warnings(job_above()).await, 1);
+    with_shutdown(items()).await;
+    with_shutdown(polls()).await;
+    with_shutdown(waits()).await;
+    with_shutdown(job_below()).await;
+    with_shutdown(job_above()).await;
+    for key in [
+        "items",
+        "item:1",
+        "polls",
+        "waits",
+        "job below",
+        "job above",
+    ] {
+        assert!(!is_done(key).await, "{key}");
+    }
+    assert_eq!(logged("job stopped for a shutdown, so another").len(), 5);
+    assert_eq!(logged("lost"), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_error_a_periodic_job_and_a_job_that_saw_no_shutdown_do_not_warn() {
-    #[distributed_lock(key = "fails", tick = FIRST, lease = lease)]
-    async fn fails() -> anyhow::Result<()> {
-        until_shutdown(lease).await;
-        anyhow::bail!("stopped early")
+async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
+    #[distributed_lock(key = "rows", tick = FIRST, lease = lease, database = db, transaction = tx)]
+    async fn rows(db: &sqlx::PgPool, stops: Option<&LockManager>) -> Result<(), LockError> {
+        sqlx::query("INSERT INTO items VALUES (1)")
+            .execute(tx)
+            .await
+            .unwrap();
+        if let Some(locks) = stops {
+            tokio::select!(() = lease.shutting_down() => {}, _ = locks.shutdown(MINUTE) => {});
+        }
+        Ok(())
     }
-    #[distributed_lock(key = "periodic", every = "1h", lease = lease)]
+
+    let job = |lease: Arc<Lease>| async move { until_shutdown(&lease).await };
+    let built = with_shutdown(async { installed()?.lock("built").tick(FIRST).run(job).await });
+    let error = built.await.unwrap_err().to_string();
+    assert!(error.contains("stopped for a shutdown"), "{error}");
+    assert!(!is_done("built").await);
+
+    tokio::time::resume();
+    let postgres = lock_tests::Postgres::start();
+    postgres.query("CREATE TABLE items (id int)");
+    let db = sqlx::PgPool::connect(&postgres.url()).await.unwrap();
+    lock_runtime::transaction::create_table(&db).await.unwrap();
+    let locks = pod();
+    let error = locks.scope(rows(&db, Some(&locks))).await.unwrap_err();
+    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    let count = || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM items").fetch_one(&db);
+    assert_eq!(count().await.unwrap(), 0);
+    pod().scope(rows(&db, None)).await.unwrap();
+    assert_eq!(count().await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_periodic_job_a_plain_function_and_a_job_that_saw_no_shutdown_succeed() {
+    #[distributed_lock(key = "plain", lease = lease)]
+    async fn plain() -> Result<(), LockError> {
+        until_shutdown(lease).await;
+        Ok(())
+    }
+    #[distributed_lock(key = "periodic", every = "1h", lease = lease, max_hold = "30d")]
     async fn periodic() {
         until_shutdown(lease).await;
     }
@@ -80,7 +129,8 @@ async fn an_error_a_periodic_job_and_a_job_that_saw_no_shutdown_do_not_warn() {
         Ok(())
     }
 
-    assert_eq!(warnings(fails()).await, 0);
-    assert_eq!(warnings(periodic()).await, 0);
-    assert_eq!(warnings(finishes()).await, 0);
+    with_shutdown(plain()).await.unwrap();
+    with_shutdown(periodic()).await;
+    with_shutdown(finishes()).await.unwrap();
+    assert!(is_done("periodic").await && is_done("finishes").await);
 }

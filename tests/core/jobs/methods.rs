@@ -16,13 +16,13 @@ struct Billing {
 }
 
 impl Billing {
-    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *")]
+    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *", max_hold = "30d")]
     async fn send_invoices(&self) -> Result<(), LockError> {
         self.count().await;
         Ok(())
     }
 
-    #[distributed_lock(key = "remind:{days}", ttl = "30s", every = "24h")]
+    #[distributed_lock(key = "remind:{days}", ttl = "30s", every = "24h", max_hold = "30d")]
     async fn remind(&self, days: u32) {
         self.count().await;
     }
@@ -103,7 +103,7 @@ trait Invoices {
 
 #[async_trait::async_trait]
 impl Invoices for Billing {
-    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *")]
+    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *", max_hold = "30d")]
     async fn send(&self) -> Result<(), LockError> {
         self.count().await;
         Ok(())

@@ -15,12 +15,12 @@ async fn with_tick() {
     work().await;
 }
 
-#[distributed_lock(key = "inner", ttl = "30s", every = "24h", on_cancel = finish)]
+#[distributed_lock(key = "inner", ttl = "30s", every = "24h", on_cancel = finish, max_hold = "30d")]
 async fn with_every() {
     work().await;
 }
 
-#[distributed_lock(key = "inner", ttl = "30s", cron = "@daily")]
+#[distributed_lock(key = "inner", ttl = "30s", cron = "@daily", max_hold = "30d")]
 async fn with_cron() {
     work().await;
 }
@@ -82,7 +82,7 @@ async fn inner(kind: &str) {
     }
 }
 
-#[distributed_lock(key = "outer", ttl = "30s", cron = "@daily")]
+#[distributed_lock(key = "outer", ttl = "30s", cron = "@daily", max_hold = "30d")]
 async fn outer(kind: &'static str) {
     inner(kind).await;
 }

@@ -40,6 +40,7 @@ pub(crate) async fn until(text: &str) {
 
 pub(crate) fn pod() -> LockManager {
     LockManager::builder()
+        .prefix("")
         .node(NODE.with(Clone::clone))
         .wall_clock(now)
         .build()

@@ -75,9 +75,10 @@ async fn processes_on_a_cluster_share_the_last_run() {
 async fn the_last_run_survives_a_failover_of_a_sentinel_group() {
     let deployment = SentinelDeployment::options().replicas(2).start().await;
     let group = deployment.group();
-    let url = format!("{}?replicas=1", deployment.url(group));
+    let url = deployment.url(group).replace("replicas=0", "replicas=1");
     let manager = async || {
         let locks = LockManager::builder()
+            .prefix("")
             .node(&*url)
             .node_timeout(Duration::from_secs(1));
         let locks = locks.build().expect("the configuration is valid");

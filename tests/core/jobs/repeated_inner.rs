@@ -20,10 +20,10 @@ async fn bill(key: &str, tick: u32) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "with every", ttl = "30s", every = "24h", on_cancel = finish)]
+#[distributed_lock(key = "with every", ttl = "30s", every = "24h", on_cancel = finish, max_hold = "30d")]
 async fn with_every() {}
 
-#[distributed_lock(key = "with cron", ttl = "30s", cron = "@daily")]
+#[distributed_lock(key = "with cron", ttl = "30s", cron = "@daily", max_hold = "30d")]
 async fn with_cron() {}
 
 #[distributed_lock(key = "ledger", ttl = "30s", on_busy = skip)]

@@ -7,12 +7,12 @@ use lock_runtime::{LockError, LockManager, distributed_lock};
 use sqlx::PgPool;
 use tokio::sync::mpsc::{Sender, channel};
 
-#[distributed_lock(key = "write", cron = "0 0 * * *", catch_up = "1m", database = db, transaction = _tx)]
+#[distributed_lock(key = "write", cron = "0 0 * * *", catch_up = "1m", database = db, transaction = _tx, max_hold = "30d")]
 async fn write(db: &PgPool) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "send", cron = "0 0 * * *", catch_up = "1m")]
+#[distributed_lock(key = "send", cron = "0 0 * * *", catch_up = "1m", max_hold = "30d")]
 async fn send(ran: &Sender<()>) -> Result<(), LockError> {
     ran.send(()).await.unwrap();
     Ok(())

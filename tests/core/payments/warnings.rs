@@ -230,7 +230,14 @@ async fn a_failure_after_a_hang_up_is_logged_with_its_error_and_span() {
         on_cancel = finish
     );
     check!(OnlyDebug, OnlyDebug, "OnlyDebug", remember = "1h");
-    check!(Silent, Silent, "Silent", every = "1h", on_cancel = finish);
+    check!(
+        Silent,
+        Silent,
+        "Silent",
+        every = "1h",
+        max_hold = "1h",
+        on_cancel = finish
+    );
     check!(Silent, broken(), "it broke", on_cancel = finish);
 }
 

@@ -198,9 +198,9 @@ async fn embedded_nodes_issue_tokens_and_several_keys_share_one() {
     let clock = Clock::default();
     clock.set(500);
     let node = memory();
-    let ours = clock.manager(LockManager::builder().node(node.clone()));
+    let ours = clock.manager(LockManager::builder().prefix("").node(node.clone()));
     let behind = Clock::default();
-    let theirs = behind.manager(LockManager::builder().node(node));
+    let theirs = behind.manager(LockManager::builder().prefix("").node(node));
     let first = fence(&ours, "a").await;
     let both = theirs
         .lock_all(["a", "b"])
@@ -230,15 +230,15 @@ async fn nodes_store_a_token_for_fence_ttl() {
     let node = memory();
     let clock = Clock::default();
     clock.set(1_000_000);
-    let builder = LockManager::builder().node(node.clone());
+    let builder = LockManager::builder().prefix("").node(node.clone());
     let ours = clock.manager(builder.fence_ttl(Duration::from_secs(120)));
     assert_eq!(fence(&ours, "k").await, 1_000_000);
     let behind = Clock::default();
-    let theirs = behind.manager(LockManager::builder().node(node.clone()));
+    let theirs = behind.manager(LockManager::builder().prefix("").node(node.clone()));
     tokio::time::advance(Duration::from_secs(119)).await;
     assert_eq!(fence(&theirs, "k").await, 1_000_001);
     tokio::time::advance(Duration::from_secs(25 * 3600)).await;
-    let later = Clock::default().manager(LockManager::builder().node(node));
+    let later = Clock::default().manager(LockManager::builder().prefix("").node(node));
     assert_eq!(fence(&later, "k").await, 1, "the node deleted the token");
 }
 

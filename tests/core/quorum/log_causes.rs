@@ -14,7 +14,9 @@ fn logged(text: &str) -> Vec<String> {
 async fn each_manager_logs_the_settings_that_all_replicas_must_share() {
     logs::capture();
     let server = RedisServer::options().password("hunter2").start();
-    let builder = LockManager::builder().node(format!("redis://:hunter2@{}/3", server.name()));
+    let builder = LockManager::builder()
+        .prefix("")
+        .node(format!("redis://:hunter2@{}/3", server.name()));
     let builder = builder.prefix("shop:").max_ttl(Duration::from_secs(90));
     let locks = builder.build().unwrap();
     drop(locks.clone());
@@ -59,7 +61,7 @@ async fn a_port_that_has_never_responded_may_need_tls() {
     // The kernel accepts connections to this port, and nothing reads them.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("redis://{}", silent.local_addr().unwrap());
-    let locks = LockManager::builder().node(url).build().unwrap();
+    let locks = LockManager::builder().prefix("").node(url).build().unwrap();
     lock_tests::eventually_async(DEADLINE, "the error has the hint", || async {
         let error = locks.lock("k").acquire().await.unwrap_err().to_string();
         error.contains("rediss://").then_some(()).ok_or(error)
@@ -75,7 +77,11 @@ async fn a_port_that_has_responded_before_does_not_need_tls() {
     logs::capture();
     let server = RedisServer::start();
     let proxy = Proxy::start(&server);
-    let locks = LockManager::builder().node(proxy.url()).build().unwrap();
+    let locks = LockManager::builder()
+        .prefix("")
+        .node(proxy.url())
+        .build()
+        .unwrap();
     ready(&locks).await;
     proxy.set(Mode::Blackhole);
     let before = logged("no answer to the handshake").len();

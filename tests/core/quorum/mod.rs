@@ -1,7 +1,6 @@
 //! Which caller gets a lock, and what happens if servers fail.
 
 mod costs;
-mod eviction;
 mod exclusion;
 mod fencing;
 mod foreign_values;
@@ -18,6 +17,7 @@ mod releases;
 mod restarts;
 mod second_round;
 mod split_votes;
+mod unsafe_servers;
 
 use lock_runtime::{Lease, LockError, LockManager, Vote};
 use lock_tests::{DEADLINE, RedisServer};

@@ -101,6 +101,7 @@ async fn two_nodes_with_the_same_server_have_one_vote() {
         format!("redis+unix://{socket}"),
     ] {
         let locks = LockManager::builder()
+            .prefix("")
             .node(twice.url())
             .node(second)
             .node(once.url())
@@ -129,6 +130,7 @@ async fn a_duplicate_node_votes_after_the_other_one_has_moved() {
     let [first, second] = [Proxy::start(&server), Proxy::start(&server)];
     second.set(Mode::Refuse);
     let locks = LockManager::builder()
+        .prefix("")
         .node(first.url())
         .node(second.url())
         .node(other.url())

@@ -13,6 +13,7 @@ const MAX_TTL: Duration = Duration::from_secs(4);
 
 fn manager(urls: impl IntoIterator<Item = String>) -> LockManager {
     let builder = LockManager::builder()
+        .prefix("")
         .node_timeout(Duration::from_secs(1))
         .max_ttl(MAX_TTL);
     let builder = urls.into_iter().fold(builder, LockManagerBuilder::node);

@@ -1,8 +1,10 @@
-//! A manager warns about a server that can evict its keys.
+//! A manager refuses a server that can evict its keys or hides its restarts, unless that risk is accepted.
 
-use lock_runtime::LockManager;
+use lock_runtime::{LockManager, ShutdownReport};
 use lock_tests::servers::gateway::Gateway;
-use lock_tests::{DEADLINE, Disk, RedisServer, cycle, eventually, logs, patient_builder, ready};
+use lock_tests::{
+    DEADLINE, Disk, Fleet, RedisServer, cycle, eventually, logs, patient_builder, ready,
+};
 
 fn server(maxmemory: &str, policy: &str) -> RedisServer {
     let options = RedisServer::options().argument("--maxmemory", maxmemory);
@@ -16,73 +18,145 @@ async fn connect(url: String) -> LockManager {
     locks
 }
 
-/// Returns the eviction warnings after this many connections. A handshake logs its warnings before its success.
-async fn warnings_after(connections: usize) -> Vec<String> {
-    eventually(DEADLINE, "the connections are logged", || {
-        let log = logs::captured();
-        log.matches("message=connected").count() + log.matches("lock node is back").count()
-            >= connections
-    })
-    .await;
-    let log = logs::captured();
-    log.lines()
-        .filter(|line| line.contains("evicts keys"))
-        .map(str::to_owned)
-        .collect()
+/// Returns the error of a call, once it shows a refusal.
+async fn refusal(locks: &LockManager) -> String {
+    let error = || async { locks.lock("k").acquire().await.unwrap_err().to_string() };
+    let is_refused = || async { error().await.contains("LOCK_ACCEPT") };
+    lock_tests::eventually_async(DEADLINE, "a server is refused", is_refused).await;
+    assert!(!locks.ready().await);
+    error().await
+}
+
+/// Runs a server that ends by itself once the manager is ready.
+async fn serve(locks: &LockManager) -> std::io::Result<ShutdownReport> {
+    let server = |stop| async move {
+        tokio::select!(() = stop => {}, () = ready(locks) => {});
+        std::io::Result::Ok(())
+    };
+    locks.serve(server).await
 }
 
 #[tokio::test]
-async fn each_manager_warns_once_even_if_it_reconnects() {
+async fn an_evicting_server_is_refused_until_it_is_repaired_or_accepted() {
     logs::capture();
     let server = server("64mb", "volatile-lru");
-    let _first = connect(server.url()).await;
-    server.restart(Disk::Lose).await;
-    let warnings = warnings_after(2).await;
-    assert_eq!(warnings.len(), 1, "{warnings:?}");
-    for part in [
-        "WARN",
-        &server.name(),
-        "volatile-lru",
-        "commits once",
-        "separate Redis",
-        "noeviction",
-    ] {
-        assert!(warnings[0].contains(part), "{part}: {warnings:?}");
+    let hiding_limit = Gateway::hiding(&server, &["maxmemory"]);
+    for url in [server.url(), hiding_limit.url()] {
+        let builder = patient_builder().node(url).accept("restarts");
+        let locks = builder.clone().build().unwrap();
+        let remedy = "noeviction, or accept that with LOCK_ACCEPT=eviction,restarts";
+        assert!(refusal(&locks).await.contains(remedy));
+        assert!(
+            serve(&locks)
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains(remedy)
+        );
+        serve(&builder.accept("eviction").build().unwrap())
+            .await
+            .unwrap();
     }
-    let _second = connect(server.url()).await;
-    assert_eq!(warnings_after(3).await.len(), 2);
+    let lines = || {
+        logs::captured()
+            .matches("ERROR message=lock node is unsafe")
+            .count()
+    };
+    eventually(DEADLINE, "each manager logs one error", || lines() == 2).await;
+
+    let locks = patient_builder().node(server.url()).build().unwrap();
+    refusal(&locks).await;
+    server.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "noeviction"]);
+    ready(&locks).await;
 }
 
 #[tokio::test]
-async fn a_policy_that_evicts_is_reported_if_the_limit_is_hidden() {
-    logs::capture();
+async fn a_server_without_a_limit_or_an_evicting_policy_is_used() {
     let cache = server("64mb", "allkeys-lru");
-    let gateway = Gateway::hiding(&cache, &["maxmemory"]);
-    let _locks = connect(gateway.url()).await;
-    assert_eq!(warnings_after(1).await.len(), 1);
+    let gateway = Gateway::hiding(&cache, &["maxmemory_policy"]);
+    connect(gateway.url()).await;
+    for safe in [server("0", "allkeys-lru"), server("64mb", "noeviction")] {
+        connect(safe.url()).await;
+    }
 }
 
 #[tokio::test]
-async fn there_is_no_warning_without_a_limit_or_a_policy_that_evicts() {
+async fn a_process_keeps_a_server_that_becomes_unsafe_and_logs_it_once() {
     logs::capture();
-    let cache = server("64mb", "allkeys-lru");
-    let safe = [server("0", "allkeys-lru"), server("64mb", "noeviction")];
-    let hidden = [Gateway::hiding(&cache, &["maxmemory_policy"])];
-    let mut managers = Vec::new();
-    for url in safe
-        .iter()
-        .map(RedisServer::url)
-        .chain(hidden.iter().map(Gateway::url))
-    {
-        managers.push(connect(url).await);
+    let servers = [(); 2].map(|()| server("64mb", "noeviction"));
+    let managers = [
+        connect(servers[0].url()).await,
+        connect(servers[1].url()).await,
+    ];
+    for server in &servers {
+        server.command::<()>(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
     }
-    assert_eq!(warnings_after(managers.len()).await, [""; 0]);
+    // The first manager notices it in a handshake, and the second by polling.
+    servers[0].command::<u64>(&["CLIENT", "KILL", "TYPE", "normal"]);
+    let lines = || {
+        logs::captured()
+            .matches("ERROR message=lock node has become unsafe")
+            .count()
+    };
+    eventually(DEADLINE * 5, "both log an error", || lines() == 2).await;
+    for locks in &managers {
+        cycle(locks, "k", DEADLINE).await;
+    }
+}
+
+#[tokio::test]
+async fn only_one_of_several_servers_needs_info() {
+    let fleet = Fleet::of([(); 3].map(|()| {
+        RedisServer::options()
+            .everything_permitted()
+            .user("app", "pw")
+    }));
+    let url = |server: &RedisServer| format!("redis://app:pw@{}", server.name());
+    for server in &fleet.servers()[..2] {
+        server.command::<()>(&["ACL", "SETUSER", "app", "-info"]);
+    }
+    let urls: Vec<_> = fleet.servers().iter().map(url).collect();
+    let locks = patient_builder().nodes(&urls.join(",")).build().unwrap();
+    assert!(
+        refusal(&locks)
+            .await
+            .contains("+info, or accept that with LOCK_ACCEPT=restarts")
+    );
+    serve(&locks).await.unwrap_err();
+    connect(urls[0].clone()).await;
+}
+
+#[tokio::test]
+async fn serve_continues_with_a_refused_minority_and_waits_for_a_server_that_is_down() {
+    let evicting = server("64mb", "allkeys-lru");
+    let fleet = Fleet::start(2);
+    let all = fleet.builder().node(evicting.url());
+    serve(&all.clone().accept("eviction").build().unwrap())
+        .await
+        .unwrap();
+    serve(&all.build().unwrap()).await.unwrap();
+
+    evicting.kill();
+    let locks = patient_builder().node(evicting.url()).build().unwrap();
+    let mut serving = std::pin::pin!(serve(&locks));
+    tokio::select! {
+        ended = &mut serving => panic!("{ended:?}"),
+        result = locks.lock("k").wait(DEADLINE / 15).acquire() => assert!(result.unwrap_err().is_outage()),
+    }
+    evicting.restart(Disk::Lose).await;
+    assert!(
+        serving
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("evicts keys")
+    );
 }
 
 #[tokio::test]
 async fn a_restart_is_detected_if_the_server_rejects_info_memory() {
     for rejection in ["-NOPERM no permission\r\n", "-ERR unsupported section\r\n"] {
-        let fleet = lock_tests::Fleet::start(3);
+        let fleet = Fleet::start(3);
         fleet.bootstrap().await;
         let restarted = &fleet.servers()[0];
         restarted.restart(Disk::Lose).await;

@@ -70,7 +70,7 @@ async fn a_transaction_inside_a_job_gets_advice_and_one_inside_remember_a_warnin
     async fn item(db: &SqlitePool, id: u32) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "job", every = "1h")]
+    #[distributed_lock(key = "job", every = "1h", max_hold = "30d")]
     async fn job(db: &SqlitePool) -> Result<(), Error> {
         item(db, 1).await?;
         item(db, 2).await

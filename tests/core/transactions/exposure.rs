@@ -105,6 +105,11 @@ async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own
         ("owner", "GRANT SELECT ON lock_claims_v1 TO PUBLIC", 2),
         ("owner", "REVOKE ALL ON lock_claims_v1 FROM owner", 1),
         (
+            "owner",
+            "GRANT ALL ON lock_claims_v1 TO anon WITH GRANT OPTION; SET ROLE anon; GRANT SELECT ON lock_claims_v1 TO service",
+            1,
+        ),
+        (
             "authenticated",
             "ALTER TABLE lock_claims_v1 OWNER TO authenticated",
             1,
@@ -116,6 +121,11 @@ async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own
         assert_eq!(errors() - before, remaining, "{setup}");
         let problem = problem(&db).await.unwrap();
         assert!(problem.contains("is open to"), "{setup}: {problem}");
+        assert_eq!(
+            problem.contains("anon and authenticated"),
+            remaining == 2,
+            "{setup}"
+        );
         postgres.query("DROP TABLE lock_claims_v1");
     }
 }

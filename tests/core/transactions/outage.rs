@@ -87,7 +87,11 @@ async fn a_job_that_waits_for_its_database_is_not_reported_as_hanging() {
     logs::capture();
     let node = lock_runtime::memory();
     for _ in 0..2 {
-        let locks = LockManager::builder().node(node.clone()).build().unwrap();
+        let locks = LockManager::builder()
+            .prefix("")
+            .node(node.clone())
+            .build()
+            .unwrap();
         let job = locks.lock("slow").ttl(TTL).every(5 * SECOND);
         tokio::spawn(locks.repeat(move || write(job.clone())));
     }

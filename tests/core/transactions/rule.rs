@@ -270,7 +270,7 @@ async fn callers_delete_expired_rows() {
 
 #[tokio::test]
 async fn a_due_time_commits_once_under_repeat() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", database = db, transaction = tx)]
+    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", database = db, transaction = tx, max_hold = "30d")]
     async fn job(db: PgPool) -> Result<(), Error> {
         book(tx, "job", "").await.map(drop)
     }

@@ -26,7 +26,13 @@ pub(crate) fn line(name: &str) -> String {
 
 fn processes<const N: usize>() -> [LockManager; N] {
     let node = memory();
-    [(); N].map(|()| LockManager::builder().node(node.clone()).build().unwrap())
+    [(); N].map(|()| {
+        LockManager::builder()
+            .prefix("")
+            .node(node.clone())
+            .build()
+            .unwrap()
+    })
 }
 
 fn request(locks: &LockManager, name: &'static str) -> LockRequest {

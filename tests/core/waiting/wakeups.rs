@@ -107,7 +107,8 @@ async fn after_a_release_most_attempts_need_only_one_request() {
 #[tokio::test(start_paused = true)]
 async fn an_expired_key_wakes_waiting_processes() {
     let node = lock_runtime::memory();
-    let [holder, waiter] = [(); 2].map(|()| LockManager::builder().node(node.clone()).build());
+    let [holder, waiter] =
+        [(); 2].map(|()| LockManager::builder().prefix("").node(node.clone()).build());
     let (holder, waiter) = (holder.expect("valid"), waiter.expect("valid"));
     for ttl in [40, 700, 2000].map(Duration::from_millis) {
         let started = tokio::time::Instant::now();
@@ -165,7 +166,7 @@ async fn a_thousand_waiting_calls_leave_no_mark() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_notifications_a_waiting_call_tries_again() {
     let fleet = Fleet::start(3);
-    let mut builder = LockManager::builder().node_timeout(NODE_TIMEOUT);
+    let mut builder = LockManager::builder().prefix("").node_timeout(NODE_TIMEOUT);
     for server in fleet.servers() {
         let rules = [
             "ACL", "SETUSER", "limited", "on", ">secret", "~*", "+@all", "-client",

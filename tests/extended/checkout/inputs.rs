@@ -188,7 +188,11 @@ fn an_unsafe_or_incomplete_setup_does_not_start() {
         (vec![url, key, nodes], "STRIPE_WEBHOOK_SECRET"),
         (vec![url, ("STRIPE_API_KEY", ""), nodes], "STRIPE_API_KEY"),
     ] {
-        let output = service(&postgres, &port).envs(variables).output().unwrap();
+        let output = service(&postgres, &port)
+            .env("LOCK_PREFIX", "shop:")
+            .envs(variables)
+            .output()
+            .unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         let (_, error) = error.split_once("Error: ").unwrap();
         assert!(!output.status.success() && error.contains(hint), "{error}");

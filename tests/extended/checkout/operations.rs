@@ -31,6 +31,7 @@ async fn start(postgres: &Postgres, key: Option<&str>, starts: bool) -> String {
             ("STRIPE_API_URL", "http://127.0.0.1:1"),
             ("STRIPE_WEBHOOK_SECRET", "whsec_fake"),
             ("LOCK_NODES", "memory()"),
+            ("LOCK_PREFIX", "shop:"),
         ]);
     }
     startup_log(command, starts).await

@@ -70,6 +70,7 @@ impl Shop {
         command.envs([
             ("METRICS", &*metrics.address().to_string()),
             ("LOCK_NODES", &self.fleet.lock_nodes()),
+            ("LOCK_ACCEPT", "no-prefix"),
             ("LOCK_NODE_TIMEOUT_MS", "5000"),
             ("STRIPE_API_URL", &self.stripe.url),
             ("STRIPE_API_KEY", API_KEY),

@@ -8,7 +8,9 @@ async fn run(arguments: &[&str]) -> (Option<i32>, Vec<String>) {
     let folder = tempfile::TempDir::with_prefix("lock tests ü?").unwrap();
     let mut command = example("crash");
     // It needs no server, even if the variable names one.
-    command.env("LOCK_NODES", "no URL");
+    command
+        .env("LOCK_NODES", "no URL")
+        .env("LOCK_ACCEPT", "no-prefix");
     command.args(arguments).env("TMPDIR", folder.path());
     let (status, lines) = Peer::start(command).finish().await;
     let ids = lines.iter().filter_map(|line| {

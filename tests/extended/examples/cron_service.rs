@@ -91,7 +91,11 @@ async fn flags_are_used_or_refused() {
         ("web-7", &["--ticks", "1"], "web-7"),
         ("", &["--ticks", "1"], "p"),
     ] {
-        let variables = [("LOCK_NODES", "memory()"), ("LOCK_HOLDER", holder)];
+        let variables = [
+            ("LOCK_NODES", "memory()"),
+            ("LOCK_PREFIX", "shop:"),
+            ("LOCK_HOLDER", holder),
+        ];
         let (code, output) = run_example_with("cron", &variables, arguments).await;
         assert_eq!(code, Some(0), "{output}");
         let end = " ran\nticks=1 runs=1 skips=0";
@@ -125,7 +129,8 @@ async fn three_processes_run_each_tick_once_if_a_process_and_a_server_are_killed
         command
             .args(["--replica", name])
             .env("LOCK_NODE_TIMEOUT_MS", "1000")
-            .env("LOCK_NODES", fleet.lock_nodes());
+            .env("LOCK_NODES", fleet.lock_nodes())
+            .env("LOCK_ACCEPT", "no-prefix");
         Peer::start(command)
     });
     let (mut lines, mut first) = (Vec::new(), 0);

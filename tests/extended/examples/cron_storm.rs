@@ -24,7 +24,9 @@ async fn one_manager_wins_each_round(contenders: usize) {
             let mut urls = fleet.urls();
             urls.rotate_left(contender % NODES);
             // On a busy machine, a slow response must not count as an outage.
-            let builder = LockManager::builder().node_timeout(Duration::from_secs(5));
+            let builder = LockManager::builder()
+                .prefix("")
+                .node_timeout(Duration::from_secs(5));
             let builder = urls.into_iter().fold(builder, LockManagerBuilder::node);
             builder.build().expect("the settings are valid")
         })

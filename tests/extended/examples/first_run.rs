@@ -24,7 +24,11 @@ async fn run(name: &str, done: &str, nodes: Option<String>) -> (String, String) 
     let mut command = example(name);
     command.env_clear().stderr(log.reopen().unwrap());
     command.envs([("LISTEN", "127.0.0.1:0"), ("LOCK_NODE_TIMEOUT_MS", "5000")]);
-    command.envs(nodes.map(|nodes| ("LOCK_NODES", nodes)));
+    command.envs(
+        nodes
+            .into_iter()
+            .flat_map(|nodes| [("LOCK_NODES", nodes), ("LOCK_PREFIX", "shop:".into())]),
+    );
     let mut process = Peer::start(command);
 
     let mut output = String::new();

@@ -215,7 +215,9 @@ async fn a_busy_lock_is_429_with_retry_after() {
     let lease = fleet.manager().lock(KEY).ttl(TTL).wait(DEADLINE).acquire();
     let lease = lease.await.expect("the lock is free");
     let mut command = shop.service();
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     let service = Service::start(command).await;
     service.wait_for_ready(200).await;
 
@@ -237,7 +239,9 @@ async fn a_busy_lock_is_429_with_retry_after() {
 async fn without_a_majority_of_nodes_it_keeps_selling() {
     let (shop, fleet) = (Shop::new(), Fleet::start(5));
     let mut command = shop.service();
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     let service = Service::start(command).await;
     service.wait_for_ready(200).await;
     let majority = &fleet.servers()[..3];
@@ -273,7 +277,9 @@ async fn a_stopped_service_finishes_its_open_orders() {
 
     let shop = Shop::new();
     let mut command = shop.service();
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     let mut service = Service::start(command).await;
     service.wait_for_ready(200).await;
     let lease = fleet.manager().lock(KEY).ttl(TTL).wait(DEADLINE).acquire();
@@ -386,7 +392,9 @@ mod crowded {
         let (shop, fleet) = (Shop::new(), Fleet::start(5));
         let services = Service::start_two(|| {
             let mut command = shop.service();
-            command.env("LOCK_NODES", fleet.lock_nodes());
+            command
+                .env("LOCK_NODES", fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             command
         })
         .await;
@@ -401,7 +409,8 @@ mod crowded {
             let mut command = service();
             command
                 .env("DATABASE_URL", postgres.url())
-                .env("LOCK_NODES", fleet.lock_nodes());
+                .env("LOCK_NODES", fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             command
         })
         .await;
@@ -431,7 +440,8 @@ mod crowded {
             let mut command = shop.service();
             command
                 .arg("--lock-only")
-                .env("LOCK_NODES", fleet.lock_nodes());
+                .env("LOCK_NODES", fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             command
         })
         .await;

@@ -22,7 +22,9 @@ async fn the_first_command_of_the_readme_uses_redis_if_lock_nodes_is_set() {
     let (fleet, mut command) = (Fleet::start(1), first_command());
     let locks = fleet.patient_manager().await;
     let _held = locks.lock("order:2").acquire().await.unwrap();
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     command.env("LOCK_NODE_TIMEOUT_MS", "5000");
     let (status, lines) = Peer::start(command).finish().await;
     assert!(status.success(), "{lines:?}");

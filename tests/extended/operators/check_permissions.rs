@@ -185,6 +185,7 @@ async fn each_renamed_command_is_reported() {
         .without("DEL")
         .start();
     let locks = LockManager::builder()
+        .prefix("")
         .node(server.url())
         .node_timeout(NODE_TIMEOUT)
         .build()

@@ -56,7 +56,7 @@ pub(crate) fn builder_with(
     nodes: impl IntoIterator<Item = impl Into<NodeSpec>>,
 ) -> LockManagerBuilder {
     let nodes = nodes.into_iter();
-    nodes.fold(LockManager::builder(), LockManagerBuilder::node)
+    nodes.fold(LockManager::builder().prefix(""), LockManagerBuilder::node)
 }
 
 fn embedded_nodes(count: usize) -> Vec<NodeSpec> {

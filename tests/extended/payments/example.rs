@@ -20,6 +20,7 @@ async fn start(postgres: &Postgres, fleet: &Fleet) -> (Peer, String) {
         .args(["--listen", "127.0.0.1:0"])
         .env("DATABASE_URL", postgres.url())
         .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix")
         .env("LOCK_NODE_TIMEOUT_MS", "1500");
     let (process, address) = shop::listening(command).await;
     until_ready(&address).await;

@@ -60,6 +60,7 @@ impl Backend {
                 ("NO_PROXY", "127.0.0.1".to_owned()),
                 ("DATABASE_URL", database),
                 ("LOCK_NODES", self.fleet.lock_nodes()),
+                ("LOCK_ACCEPT", "no-prefix".to_owned()),
                 ("LOCK_NODE_TIMEOUT_MS", node_timeout_ms.to_string()),
             ],
         }
@@ -151,6 +152,7 @@ impl Backend {
         let mut command = lock_tests::processes::lockctl::command();
         command.args(arguments).envs([
             ("LOCK_NODES", self.fleet.lock_nodes()),
+            ("LOCK_ACCEPT", "no-prefix".to_owned()),
             ("LOCK_NODE_TIMEOUT_MS", "5000".to_owned()),
             ("LOCK_DATABASE", self.postgres.url()),
         ]);

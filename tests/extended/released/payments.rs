@@ -65,7 +65,9 @@ mod together {
                 command = Command::new(released("examples/results"));
                 command.args(["debits", &url]);
             }
-            command.env("LOCK_NODES", self.fleet.lock_nodes());
+            command
+                .env("LOCK_NODES", self.fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             Peer::start(command)
         }
 
@@ -190,7 +192,9 @@ mod together {
         let old = async |id| {
             let mut command = Command::new(released("examples/results"));
             command.args(["decline", &postgres.url(), id, "old"]);
-            command.env("LOCK_NODES", "memory()");
+            command
+                .env("LOCK_NODES", "memory()")
+                .env("LOCK_ACCEPT", "no-prefix");
             Peer::start(command).line().await
         };
 

@@ -28,6 +28,7 @@ async fn each_version_reads_the_receipts_of_the_other() {
         let mut command = Command::new(released("examples/results"));
         command
             .env("LOCK_NODES", "memory()")
+            .env("LOCK_ACCEPT", "no-prefix")
             .args(["job", &postgres.url(), key]);
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
@@ -106,7 +107,9 @@ async fn each_version_returns_and_clears_the_results_of_the_other() {
     let old = async |arguments: &[&str]| {
         let mut command = Command::new(released("examples/results"));
         command.args(arguments).env_clear();
-        command.env("LOCK_NODES", fleet.lock_nodes());
+        command
+            .env("LOCK_NODES", fleet.lock_nodes())
+            .env("LOCK_ACCEPT", "no-prefix");
         command.env("LOCK_NODE_TIMEOUT_MS", "5000");
         let (status, lines) = Peer::start(command).finish().await;
         assert!(status.success(), "{arguments:?}: {status} {lines:?}");
@@ -151,7 +154,9 @@ mod heavy {
             .args(["count", "old", "100"])
             .arg(record.path())
             .arg(counter.path());
-        command.env("LOCK_NODES", fleet.lock_nodes());
+        command
+            .env("LOCK_NODES", fleet.lock_nodes())
+            .env("LOCK_ACCEPT", "no-prefix");
         let mut old = Peer::start(command);
         let (running, used) = (RefCell::new(BTreeSet::new()), RefCell::new(Vec::new()));
         let read = || {
@@ -206,7 +211,9 @@ mod heavy {
             let mut command = Command::new(&programs[process % 2]);
             command.args(["count", &process.to_string(), "1000000"]);
             command.args([record.path(), counter.path()]);
-            command.env("LOCK_NODES", fleet.lock_nodes());
+            command
+                .env("LOCK_NODES", fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             Peer::start(command)
         };
         let _processes: Vec<_> = (0..32).map(start).collect();

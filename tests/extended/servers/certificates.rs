@@ -273,7 +273,7 @@ fn invalid_certificates_are_reported_when_the_manager_is_built() {
     let trusting = |path: &Path| Tls::new().ca_file(path);
     let good = || trusting(&ca);
     let node = |tls| NodeSpec::from("rediss://:hunter2@redis.example:1").tls(tls);
-    let build = |tls| LockManager::builder().node(node(tls)).build();
+    let build = |tls| LockManager::builder().prefix("").node(node(tls)).build();
     build(good().client_files(&certificate, &key)).expect("valid files");
     // One file can contain both, in any order, with text between them.
     let one = format!("The key:\n{}\nAnd\n{}", client.key, client.pem);

@@ -23,7 +23,7 @@ async fn a_fred_cluster_url_takes_a_lock() {
     let down = RedisServer::start();
     down.kill();
     let (first, second) = (down.name(), cluster.servers()[1].name());
-    assert_takes_a_lock(&format!("redis-cluster://{first}?node={second}")).await;
+    assert_takes_a_lock(&format!("redis-cluster://{first}?node={second}&replicas=0")).await;
 }
 
 #[tokio::test]
@@ -38,7 +38,7 @@ async fn a_fred_sentinel_url_takes_a_lock() {
         .replace(&primary.name(), "");
     let hosts: Vec<_> = watched.sentinels().iter().map(RedisServer::name).collect();
     let url = format!(
-        "redis-sentinel://{login}{}?node={}&sentinelServiceName={}&sentinelUsername=locks&sentinelPassword=pw",
+        "redis-sentinel://{login}{}?node={}&sentinelServiceName={}&sentinelUsername=locks&sentinelPassword=pw&replicas=0",
         hosts[0],
         hosts[1..].join("&node="),
         group.name(),

@@ -64,7 +64,11 @@ fn deleted_at(server: &RedisServer, suffix: &str) -> u64 {
 #[tokio::test]
 async fn on_a_single_server() {
     let server = RedisServer::start();
-    assert_leaves_no_marker(LockManager::builder().node(server.url()), &server).await;
+    assert_leaves_no_marker(
+        LockManager::builder().prefix("").node(server.url()),
+        &server,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -77,13 +81,13 @@ async fn in_a_cluster() {
 async fn with_a_redis_replica() {
     let (primary, _replicas) = replicas::start(1).await;
     let node = NodeSpec::from(primary.url()).replicas(1);
-    assert_leaves_no_marker(LockManager::builder().node(node), &primary).await;
+    assert_leaves_no_marker(LockManager::builder().prefix("").node(node), &primary).await;
 }
 
 #[tokio::test]
 async fn a_replaced_primary_that_resumes_lets_no_call_pass() {
     let (primary, replicas) = replicas::start(1).await;
-    let locks = manager(LockManager::builder().node(primary.url())).await;
+    let locks = manager(LockManager::builder().prefix("").node(primary.url())).await;
     let fail_over = || {
         primary.pause();
         replicas[0].command::<()>(&["REPLICAOF", "NO", "ONE"]);
@@ -91,6 +95,6 @@ async fn a_replaced_primary_that_resumes_lets_no_call_pass() {
     let charged = charge_while_frozen(&locks, fail_over, async || primary.resume()).await;
     // The new primary has no marker, so a retry passes there once the lock has expired.
     replicas[0].command::<()>(&["DEL", LOCK]);
-    assert_retry_passes(LockManager::builder().node(replicas[0].url())).await;
+    assert_retry_passes(LockManager::builder().prefix("").node(replicas[0].url())).await;
     assert!(charged.unwrap_err().is_outage());
 }

@@ -48,7 +48,11 @@ async fn assert_counts(builder: LockManagerBuilder, server: &RedisServer) {
 #[tokio::test]
 async fn on_a_single_server() {
     let server = RedisServer::start();
-    assert_counts(LockManager::builder().node(server.url()), &server).await;
+    assert_counts(
+        LockManager::builder().prefix("").node(server.url()),
+        &server,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -61,14 +65,14 @@ async fn in_a_cluster() {
 async fn with_a_redis_replica() {
     let (primary, _replicas) = replicas::start(1).await;
     let node = NodeSpec::from(primary.url()).replicas(1);
-    assert_counts(LockManager::builder().node(node), &primary).await;
+    assert_counts(LockManager::builder().prefix("").node(node), &primary).await;
 }
 
 #[tokio::test]
 async fn not_without_the_required_redis_replica() {
     let (primary, replicas) = replicas::start(1).await;
     let node = NodeSpec::from(primary.url()).replicas(1);
-    let lease = aged_lease(LockManager::builder().node(node)).await;
+    let lease = aged_lease(LockManager::builder().prefix("").node(node)).await;
     let before = end(&lease);
     replicas[0].kill();
     renew_late(&lease, &primary).await;
@@ -80,7 +84,7 @@ async fn not_without_the_required_redis_replica() {
 #[tokio::test]
 async fn a_late_refusal_ends_the_lease() {
     let server = RedisServer::start();
-    let lease = aged_lease(LockManager::builder().node(server.url())).await;
+    let lease = aged_lease(LockManager::builder().prefix("").node(server.url())).await;
     server.command::<()>(&["SET", "k", "another client"]);
     renew_late(&lease, &server).await;
     let lost = tokio::time::timeout(DEADLINE, lease.lost()).await;

@@ -75,7 +75,11 @@ async fn assert_counts(builder: LockManagerBuilder, server: &RedisServer) {
 #[tokio::test]
 async fn on_a_single_server() {
     let server = RedisServer::start();
-    assert_counts(LockManager::builder().node(server.url()), &server).await;
+    assert_counts(
+        LockManager::builder().prefix("").node(server.url()),
+        &server,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -99,7 +103,9 @@ async fn with_sentinel() {
     }
     let primary = group.servers().iter().find(|server| server.is_primary());
     assert_counts(
-        LockManager::builder().node(deployment.url(group)),
+        LockManager::builder()
+            .prefix("")
+            .node(deployment.url(group)),
         primary.unwrap(),
     )
     .await;
@@ -109,14 +115,18 @@ async fn with_sentinel() {
 async fn with_a_redis_replica() {
     let (primary, _replicas) = replicas::start(1).await;
     let node = NodeSpec::from(primary.url()).replicas(1);
-    assert_counts(LockManager::builder().node(node), &primary).await;
+    assert_counts(LockManager::builder().prefix("").node(node), &primary).await;
 }
 
 #[tokio::test]
 async fn not_without_the_required_redis_replica() {
     let (primary, replicas) = replicas::start(1).await;
-    let locks =
-        manager(LockManager::builder().node(NodeSpec::from(primary.url()).replicas(1))).await;
+    let locks = manager(
+        LockManager::builder()
+            .prefix("")
+            .node(NodeSpec::from(primary.url()).replicas(1)),
+    )
+    .await;
     let gate = Gate::new(2);
     let pause = async {
         gate.inject(|| {
@@ -139,7 +149,7 @@ async fn not_without_the_required_redis_replica() {
 #[tokio::test]
 async fn with_the_marker_in_a_database() {
     let server = RedisServer::start();
-    let locks = manager(LockManager::builder().node(server.url())).await;
+    let locks = manager(LockManager::builder().prefix("").node(server.url())).await;
     let options = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
     let db = options.connect("sqlite::memory:").await.unwrap();
     lock_runtime::transaction::create_table(&db).await.unwrap();

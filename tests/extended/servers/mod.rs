@@ -26,7 +26,10 @@ const TTL: Duration = Duration::from_secs(60);
 
 /// A manager with one node.
 fn manager(node: impl Into<NodeSpec>, node_timeout: Duration) -> LockManager {
-    let builder = LockManager::builder().node(node).node_timeout(node_timeout);
+    let builder = LockManager::builder()
+        .prefix("")
+        .node(node)
+        .node_timeout(node_timeout);
     builder.build().expect("a valid configuration")
 }
 

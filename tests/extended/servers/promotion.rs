@@ -9,7 +9,10 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 fn connect(url: &str, replicas: u8) -> LockManager {
-    manager(format!("{url}?replicas={replicas}"), Duration::from_secs(1))
+    manager(
+        lock_runtime::NodeSpec::from(url).replicas(replicas.into()),
+        Duration::from_secs(1),
+    )
 }
 
 async fn take(locks: &LockManager, key: &str) -> Lease {
@@ -27,7 +30,9 @@ async fn take(locks: &LockManager, key: &str) -> Lease {
 async fn assert_one_holder(url: &str, failover: impl Future<Output = ()>) {
     // No lock expires, and no renewal restores a lost one.
     let ttl = 10 * TTL;
-    let builder = LockManager::builder().node(format!("{url}?replicas=2"));
+    let builder = LockManager::builder()
+        .prefix("")
+        .node(lock_runtime::NodeSpec::from(url).replicas(2));
     let holder = builder
         .max_ttl(ttl)
         .node_timeout(Duration::from_secs(1))

@@ -29,7 +29,10 @@ pub(super) async fn start(replicas: usize) -> (RedisServer, Vec<RedisServer>) {
 }
 
 fn builder(node: NodeSpec) -> LockManagerBuilder {
-    LockManager::builder().node_timeout(NODE_TIMEOUT).node(node)
+    LockManager::builder()
+        .prefix("")
+        .node_timeout(NODE_TIMEOUT)
+        .node(node)
 }
 
 async fn manager(primary: &RedisServer, replicas: usize) -> LockManager {
@@ -218,7 +221,10 @@ async fn a_wait_without_enough_replicas_returns_an_outage_and_not_busy() {
     let node = NodeSpec::from(primary.url()).replicas(1);
     // One attempt takes a third of this time. So the wait ends during the first attempt.
     let node_timeout = Duration::from_millis(300);
-    let builder = LockManager::builder().node(node).node_timeout(node_timeout);
+    let builder = LockManager::builder()
+        .prefix("")
+        .node(node)
+        .node_timeout(node_timeout);
     let locks = builder.build().unwrap();
     for round in 0..20 {
         let request = locks.lock("k").ttl(TTL).wait(node_timeout / 10);
@@ -244,7 +250,11 @@ async fn a_manager_without_enough_replicas_is_not_ready() {
 async fn a_missing_replica_is_not_reported_as_an_overload() {
     let primary = RedisServer::start();
     let node = NodeSpec::from(primary.url()).replicas(1);
-    let locks = LockManager::builder().node(node).build().unwrap();
+    let locks = LockManager::builder()
+        .prefix("")
+        .node(node)
+        .build()
+        .unwrap();
     eventually_async(DEADLINE, "the error names the replica", || async {
         let message = acquire_error(&locks, "k", false).await.to_string();
         message.contains("0 of 1 required replicas")

@@ -27,7 +27,9 @@ impl Group {
         .await;
 
         let node = NodeSpec::from(to_client.url()).replicas(1);
-        let builder = LockManager::builder().node_timeout(Duration::from_secs(3));
+        let builder = LockManager::builder()
+            .prefix("")
+            .node_timeout(Duration::from_secs(3));
         let locks = builder.node(node).build().unwrap();
         ready(&locks).await;
         Self {

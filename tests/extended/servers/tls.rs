@@ -99,7 +99,7 @@ async fn nodes_with_and_without_tls_can_be_mixed() {
     let fleet = Fleet::of([plain(), tls(), plain(), tls(), plain()]);
     fleet.bootstrap().await;
     // The same text as in `LOCK_NODES`.
-    let locks = LockManager::builder().nodes(&fleet.lock_nodes());
+    let locks = LockManager::builder().prefix("").nodes(&fleet.lock_nodes());
     let locks = locks.node_timeout(NODE_TIMEOUT).build().unwrap();
     ready(&locks).await;
     let lease = locks.lock("k").ttl(TTL).acquire().await.expect("free");
@@ -411,7 +411,7 @@ async fn the_certificates_of_the_system_are_trusted_by_default() {
     // A system without any certificates is a configuration error.
     let locks = urls
         .iter()
-        .fold(LockManager::builder(), LockManagerBuilder::node);
+        .fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
     match locks.node_timeout(NODE_TIMEOUT).build() {
         Ok(locks) => {
             let error = locks.lock("k").ttl(TTL).acquire().await;

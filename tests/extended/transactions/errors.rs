@@ -92,7 +92,7 @@ async fn a_lock_inside_a_transaction_is_refused() {
 
 #[tokio::test]
 async fn a_locked_row_is_an_error_even_for_a_job_that_skips() {
-    #[distributed_lock(key = "account", ttl = "2s", every = "1h", database = db, transaction = tx)]
+    #[distributed_lock(key = "account", ttl = "2s", every = "1h", database = db, transaction = tx, max_hold = "30d")]
     async fn job(db: &PgPool) -> Result<(), Error> {
         book(tx, "job", "").await.map(drop)
     }

@@ -33,7 +33,7 @@ async fn in_a_body_that_finishes(db: PgPool) -> Result<(), Error> {
     Box::pin(pay_twice(db, 1)).await
 }
 
-#[distributed_lock(key = "job", ttl = "30s", every = "1h")]
+#[distributed_lock(key = "job", ttl = "30s", every = "1h", max_hold = "30d")]
 async fn in_a_job(db: PgPool) -> Result<(), Error> {
     Box::pin(pay_twice(db, 2)).await
 }

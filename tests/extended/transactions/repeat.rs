@@ -22,12 +22,12 @@ impl Database for Down {
     }
 }
 
-#[distributed_lock(key = "fees:{id}", cron = "* * * * *", database = db, transaction = _tx)]
+#[distributed_lock(key = "fees:{id}", cron = "* * * * *", database = db, transaction = _tx, max_hold = "30d")]
 async fn fees(db: &Down, id: u32) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "mails", cron = "* * * * *")]
+#[distributed_lock(key = "mails", cron = "* * * * *", max_hold = "30d")]
 async fn mails(sent: &AtomicU32) -> Result<(), Error> {
     sent.fetch_add(1, SeqCst);
     Ok(())

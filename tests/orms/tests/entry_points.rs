@@ -12,7 +12,7 @@ async fn body<T>(_lease_or_term: T) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "job", ttl = "8s", every = "1m")]
+#[distributed_lock(key = "job", ttl = "8s", every = "1m", max_hold = "30d")]
 async fn job() -> Result<(), LockError> {
     Ok(())
 }

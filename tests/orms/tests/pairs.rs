@@ -55,7 +55,7 @@ pub fn shared_future() -> impl Future + Send + Sync {
 macro_rules! tenants {
     ($($name:ident: $pool:ty),+) => {$(
         pub fn $name(locks: &LockManager, db: $pool) {
-            #[distributed_lock(key = "cron:billing", ttl = "10s", cron = "0 3 * * *")]
+            #[distributed_lock(key = "cron:billing", ttl = "10s", cron = "0 3 * * *", max_hold = "30d")]
             async fn bill_all(db: $pool) -> anyhow::Result<()> {
                 bill(&db, SystemTime::UNIX_EPOCH).await
             }

@@ -13,7 +13,9 @@ type Commands = UnboundedReceiver<String>;
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let nodes = std::env::var("LOCK_NODES").expect("LOCK_NODES lists the nodes");
-    let builder = LockManager::builder().node_timeout(Duration::from_secs(1));
+    let builder = LockManager::builder()
+        .prefix("")
+        .node_timeout(Duration::from_secs(1));
     let builder = builder.nodes(&nodes);
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {

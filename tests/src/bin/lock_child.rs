@@ -10,7 +10,9 @@ const TTL: Duration = Duration::from_secs(30);
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let nodes = std::env::var("LOCK_NODES").expect("LOCK_NODES lists the nodes");
-    let builder = LockManager::builder().node_timeout(Duration::from_secs(5));
+    let builder = LockManager::builder()
+        .prefix("")
+        .node_timeout(Duration::from_secs(5));
     let locks = builder.nodes(&nodes).build().expect("LOCK_NODES is valid");
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {

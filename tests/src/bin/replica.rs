@@ -75,7 +75,7 @@ impl Options {
         Ok(Some(()))
     }
 
-    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, every = self.every)]
+    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, every = self.every, max_hold = "30d")]
     async fn run_in_period(&self, tick: u64) -> Result<Option<()>, LockError> {
         self.work(tick).await;
         Ok(Some(()))

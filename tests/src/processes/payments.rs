@@ -97,6 +97,7 @@ impl Payments {
         if let Some(nodes) = &self.lock_nodes {
             command
                 .env("LOCK_NODES", nodes)
+                .env("LOCK_ACCEPT", "no-prefix")
                 .env("LOCK_NODE_TIMEOUT_MS", NODE_TIMEOUT_MS.to_string());
         }
         command

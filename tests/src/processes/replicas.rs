@@ -195,6 +195,7 @@ impl Replicas {
         let mut command = built(&["replica"]);
         command
             .env("LOCK_NODES", self.fleet.lock_nodes())
+            .env("LOCK_ACCEPT", "no-prefix")
             // On a busy machine, a slow response must not count as an outage.
             .env("LOCK_NODE_TIMEOUT_MS", "500")
             .args(["--name", &name, "--journal"])

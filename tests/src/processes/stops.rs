@@ -34,7 +34,9 @@ pub async fn assert_no_work_is_cut_off(service: impl Fn() -> Command) {
 
 async fn check(mut command: Command, stop: Stop) {
     let fleet = Fleet::start(1);
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     command.env("LOCK_NODE_TIMEOUT_MS", "5000");
     let mut service = Peer::start(command);
     let address = service.line().await;

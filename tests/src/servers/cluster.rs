@@ -148,12 +148,13 @@ impl Cluster {
     pub fn url(&self) -> String {
         let names: Vec<_> = self.servers.iter().map(RedisServer::name).collect();
         let all = self.servers[0].url_through(&names.join(","));
-        all.replacen("://", "+cluster://", 1)
+        let separator = if all.contains('?') { '&' } else { '?' };
+        format!("{all}{separator}replicas=0").replacen("://", "+cluster://", 1)
     }
 
     /// A builder with this cluster as its only node, and with a long timeout.
     pub fn builder(&self) -> LockManagerBuilder {
-        let builder = LockManager::builder().node_timeout(NODE_TIMEOUT);
+        let builder = LockManager::builder().prefix("").node_timeout(NODE_TIMEOUT);
         builder.node(self.url())
     }
 

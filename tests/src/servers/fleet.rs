@@ -41,7 +41,9 @@ const LONG_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A builder without nodes. Its long timeout keeps a busy machine from looking like an outage.
 pub fn patient_builder() -> LockManagerBuilder {
-    LockManager::builder().node_timeout(LONG_NODE_TIMEOUT)
+    LockManager::builder()
+        .prefix("")
+        .node_timeout(LONG_NODE_TIMEOUT)
 }
 
 /// Several servers, with or without proxies in front of them.
@@ -98,7 +100,7 @@ impl Fleet {
 
     /// A builder with all nodes, in the order of [`Self::urls`], and with a longer timeout than usual.
     pub fn builder(&self) -> LockManagerBuilder {
-        let builder = LockManager::builder().node_timeout(NODE_TIMEOUT);
+        let builder = LockManager::builder().prefix("").node_timeout(NODE_TIMEOUT);
         self.urls()
             .into_iter()
             .fold(builder, LockManagerBuilder::node)
@@ -182,6 +184,7 @@ impl Fleet {
         let direct = self.servers.iter().map(RedisServer::url);
         let manager = direct.fold(patient_builder(), LockManagerBuilder::node);
         let manager = manager
+            .accept("eviction,restarts")
             .build()
             .expect("the fleet's nodes are a good configuration");
         let request = manager.lock("bootstrap").ttl(DEADLINE).wait(DEADLINE);

@@ -234,13 +234,13 @@ impl SentinelDeployment {
             .map(|(user, password)| format!("sentinel_user={user}&sentinel_password={password}"));
         let for_tls = group.servers[0].tls_options();
         let scheme = if for_tls.is_some() { "rediss" } else { "redis" };
-        let options: Vec<_> = at_sentinels.into_iter().chain(for_tls).collect();
+        let options: Vec<_> = at_sentinels
+            .into_iter()
+            .chain(for_tls)
+            .chain(["replicas=0".to_owned()])
+            .collect();
         let url = format!("{scheme}+sentinel://{login}{hosts}/{}", group.name);
-        if options.is_empty() {
-            url
-        } else {
-            format!("{url}?{}", options.join("&"))
-        }
+        format!("{url}?{}", options.join("&"))
     }
 
     /// Asks the first Sentinel for a failover, as an operator does, and waits until the group has a new primary.

@@ -67,7 +67,7 @@ pub(super) async fn connect(urls: &[String]) -> LockManager {
     let builder = urls
         .iter()
         .map(String::as_str)
-        .fold(LockManager::builder(), LockManagerBuilder::node);
+        .fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
     let locks = builder.build().expect("the settings are invalid");
     ready(&locks).await;
     locks

@@ -36,7 +36,7 @@ impl Replica {
             Some(authority) => node.tls(Tls::new().ca_pem(authority.pem())),
             None => node,
         });
-        let mut builder = nodes.fold(LockManager::builder(), LockManagerBuilder::node);
+        let mut builder = nodes.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
         if let Some(node_timeout) = scenario.node_timeout {
             builder = builder.node_timeout(node_timeout);
         }

@@ -32,7 +32,7 @@ fn sources(arguments: &str, word: &str) -> Vec<String> {
 
 #[test]
 fn names_in_the_attribute_keep_their_position() {
-    let arguments = r#"key = "k", ttl = TTL, wait = WAIT, manager = self.locks, lease = held, on_busy = Err(BUSY)"#;
+    let arguments = r#"key = "k", ttl = TTL, wait = WAIT, manager = self.locks, lease = held, fenced = true, on_busy = Err(BUSY)"#;
     for (word, count) in [
         ("TTL", 1),
         ("WAIT", 1),

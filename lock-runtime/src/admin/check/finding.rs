@@ -120,4 +120,6 @@ pub enum FindingKind {
     RestartsNotDetected,
     /// The state of the `lock_claims_v1` table, from [`WithDatabase::check`](crate::admin::WithDatabase::check).
     Database,
+    /// A service refuses these settings or servers. Only `lockctl check` reports this, because it tolerates them.
+    NotAccepted,
 }

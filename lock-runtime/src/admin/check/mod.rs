@@ -45,6 +45,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
         needed: quorum.majority(),
         node_timeout: quorum.node_timeout,
         max_ttl,
+        risks: quorum.risks.clone(),
         nodes: nodes
             .map(|(node, servers)| DiagnosedNode {
                 node: Arc::clone(node.name()),

@@ -66,7 +66,7 @@ pub enum ServerState {
     /// The server responds but lacks a command that every lock requires.
     LacksCommands,
     /// The server responds, but its vote must not count because it also belongs to another node or is the wrong kind of
-    /// server for its URL, such as a replica or a sentinel.
+    /// server for its URL, such as a replica or a sentinel, or because it is [unsafe](DownCause::Unsafe).
     Refused,
     /// The server is unreachable or unusable.
     Down,

@@ -115,10 +115,11 @@ where
 {
     let mut guard = Guard::new(request);
     guard.acquire().await?;
-    let outcome = {
+    let mut outcome = {
         let body = pin!(async { body(running_lease()).await });
         guard.run(body).await
     };
-    guard.finish(outcome.as_ref().is_ok_and(is_success)).await;
+    let has_succeeded = guard.judge(&mut outcome, is_success);
+    guard.finish(has_succeeded).await;
     outcome
 }

@@ -32,7 +32,7 @@ use crate::lease::LeaseInner;
 use crate::node::{Content, Kind, StoredValue};
 use crate::options::{LockOptions, Storage};
 use crate::quorum::NotAcquired;
-use crate::telemetry::{CALL_LINES, log};
+use crate::telemetry::{CALL_LINES, log_or_print};
 
 /// A body's value as JSON, or the reason it cannot be stored.
 pub(super) type Json = Result<Vec<u8>, String>;
@@ -135,7 +135,7 @@ fn log_missing_value(lease: &LeaseInner, json: Option<&Json>) {
     if let Some(Err(reason)) = json
         && let Some(left_out) = CALL_LINES.may_log(name, "no value")
     {
-        log!(error, name, reason, left_out, "result not stored");
+        log_or_print!(error, name, reason, left_out, "result not stored");
     }
 }
 

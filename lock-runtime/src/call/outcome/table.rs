@@ -14,7 +14,7 @@ use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::options::Storage;
-use crate::telemetry::{CALL_LINES, ResultOutcome, log};
+use crate::telemetry::{CALL_LINES, ResultOutcome, log, log_or_print};
 
 /// The `Outcome` for a call with `database` but no `transaction`. It owns a handle to the pool.
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
         if let Some(reason) = reason
             && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
         {
-            log!(error, name, reason, left_out, "result not stored");
+            log_or_print!(error, name, reason, left_out, "result not stored");
         }
         Ok(success)
     }

@@ -34,6 +34,7 @@ fn with(name: &str, value: &str) -> Result<LockManagerBuilder, ConfigError> {
     LockManagerBuilder::from_variables(|asked| match asked {
         _ if asked == name => Some(value.into()),
         "LOCK_NODES" => Some("memory()".into()),
+        "LOCK_ACCEPT" => Some("no-prefix".into()),
         _ => None,
     })
 }

@@ -109,7 +109,11 @@ fn a_list_is_split_between_urls_only() {
         "redis-cluster://:p,w@a?node=b:1",
         "redis-sentinel://a?sentinelPassword=p,w&sentinelServiceName=g",
     ] {
-        LockManager::builder().nodes(list).build().expect(list);
+        LockManager::builder()
+            .prefix("")
+            .node(crate::NodeSpec::from(list).replicas(0))
+            .build()
+            .expect(list);
     }
 }
 

@@ -76,7 +76,7 @@ fn passwords_are_shown_nowhere() {
     ] {
         let spec = format!("{:?}", NodeSpec::from(url));
         assert!(!spec.contains(secret), "{spec}");
-        let builder = LockManager::builder().node(url);
+        let builder = LockManager::builder().prefix("").node(url);
         assert!(!format!("{builder:?}").contains(secret));
         match builder.build() {
             Ok(manager) => assert!(!format!("{manager:?}").contains(secret), "{url}"),
@@ -194,8 +194,17 @@ fn a_list_has_urls_and_further_hosts_of_them() {
 
 #[test]
 fn a_group_or_a_cluster_can_only_be_the_only_node() {
-    let built = |nodes: &str| LockManager::builder().nodes(nodes).build().map(drop);
-    for alone in ["redis+sentinel://a,b/group", "redis+cluster://a,b"] {
+    let built = |nodes: &str| {
+        LockManager::builder()
+            .prefix("")
+            .nodes(nodes)
+            .build()
+            .map(drop)
+    };
+    for alone in [
+        "redis+sentinel://a,b/group?replicas=0",
+        "redis+cluster://a,b?replicas=1",
+    ] {
         built(alone).expect("one node");
         let error = built(&format!("redis://c,redis://d,{alone}")).expect_err("three nodes");
         let said = error.to_string();

@@ -147,7 +147,7 @@ fn a_group_and_a_cluster_have_several_hosts() {
 #[test]
 fn options_are_known_and_fit_together() {
     let server = read("rediss://h?replicas=2&ca=/a&cert=/b&key=/c").expect("all of them");
-    assert_eq!(server.replicas, 2);
+    assert_eq!(server.replicas, Some(2));
     let files = TlsFiles {
         pin: None,
         server_name: None,

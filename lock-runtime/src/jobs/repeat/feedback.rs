@@ -169,7 +169,7 @@ impl Reports {
 
     /// Returns the collector of the enclosing `repeat`, if any. Returns `None` inside another job's body, because
     /// `repeat` cannot call a nested job on that job's own schedule.
-    pub(in crate::jobs) fn current() -> Option<Arc<Self>> {
+    pub(crate) fn current() -> Option<Arc<Self>> {
         let is_nested = current::find(|lease| lease.inner().options.is_job()).is_some();
         REPORTS.try_with(Arc::clone).ok().filter(|_| !is_nested)
     }

@@ -18,7 +18,7 @@ use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, StoredValue};
 use crate::options::LockOptions;
 use crate::quorum::{CatchUpWindow, NotAcquired, Schedule};
-use crate::telemetry::log;
+use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
 use crate::util::time::Backoff;
 use crate::util::wall_clock::{after, span};
@@ -284,7 +284,7 @@ impl Plan {
         if log::was_stopped_for_shutdown(lease) {
             log::stopped_for_shutdown(lease, error);
         } else {
-            log!(error, name, error, attempt, attempts, retry, "job failed");
+            log_or_print!(error, name, error, attempt, attempts, retry, "job failed");
         }
         let (until, wake) = match schedule {
             // After the last attempt, pause until slightly past the end of the window, because the monotonic clock and

@@ -1,7 +1,6 @@
 //! The connection settings of a node's servers.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use redis::RedisConnectionInfo;
@@ -12,6 +11,7 @@ use super::credentials::Feed;
 use super::keys;
 use super::server_ids::NodeServers;
 use super::tls::Connector;
+use crate::node::risks::Risks;
 use crate::telemetry::NodeMeter;
 use crate::util::hash::stable_hash;
 
@@ -36,8 +36,7 @@ pub(crate) struct ServerConfig {
     pub(crate) servers: NodeServers,
     pub(crate) drivers: Drivers,
     pub(crate) meter: Arc<NodeMeter>,
-    /// Shared by all servers of the node, so that a Cluster logs one warning.
-    pub(crate) warned_of_eviction: Arc<AtomicBool>,
+    pub(crate) accepted: Risks,
     /// Set only for a Cluster server. Notified when the connection fails, to refresh the slot map in case of a
     /// failover.
     pub(crate) cluster_refresh: Option<Arc<Notify>>,

@@ -60,7 +60,7 @@ async fn no_request(id: u64, db: ()) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", every = "1h")]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", every = "1h", max_hold = "30d")]
 async fn job(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }

@@ -1,12 +1,12 @@
 //! `every` and `tick` have a useful value, and no argument beside them that contradicts them.
 use lock_runtime::{LockError, distributed_lock};
 
-#[distributed_lock(key = "report", ttl = "30s", every = "5m", tick = due)]
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", tick = due, max_hold = "30d")]
 async fn both(due: u64) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "report", ttl = "30s", every = "5m", hold_at_least = "1m")]
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", hold_at_least = "1m", max_hold = "30d")]
 async fn kept_twice() -> Result<(), LockError> {
     Ok(())
 }
@@ -16,12 +16,12 @@ async fn several_keys(due: u64) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "report", ttl = "30s", every = 5)]
+#[distributed_lock(key = "report", ttl = "30s", every = 5, max_hold = "30d")]
 async fn no_unit() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "report", ttl = "30s", every = "10ms")]
+#[distributed_lock(key = "report", ttl = "30s", every = "10ms", max_hold = "30d")]
 async fn too_short() -> Result<(), LockError> {
     Ok(())
 }

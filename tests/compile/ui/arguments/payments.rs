@@ -24,7 +24,7 @@ async fn several_keys() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", every = "5m")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", every = "5m", max_hold = "30d")]
 async fn job() -> Result<(), LockError> {
     Ok(())
 }

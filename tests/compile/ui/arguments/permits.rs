@@ -36,7 +36,7 @@ async fn with_transaction(pool: u8) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", permits = 3, every = "5m")]
+#[distributed_lock(key = "k", ttl = "8s", permits = 3, every = "5m", max_hold = "30d")]
 async fn with_every() -> Result<(), LockError> {
     Ok(())
 }

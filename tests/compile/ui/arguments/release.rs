@@ -5,7 +5,7 @@ async fn unknown() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", every = "1h", release = background)]
+#[distributed_lock(key = "k", ttl = "8s", every = "1h", release = background, max_hold = "30d")]
 async fn job() -> Result<(), LockError> {
     Ok(())
 }

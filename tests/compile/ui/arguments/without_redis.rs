@@ -10,7 +10,7 @@ async fn a_server() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", every = "1h", database = db, transaction = tx, redis = optional)]
+#[distributed_lock(key = "k", ttl = "8s", every = "1h", database = db, transaction = tx, redis = optional, max_hold = "30d")]
 async fn period(db: ()) -> Result<(), LockError> {
     Ok(())
 }

@@ -31,7 +31,11 @@ mod migration {
         lock_tests::logs::capture();
         let node = memory();
         let replica = async || {
-            let locks = LockManager::builder().node(node.clone()).build().unwrap();
+            let locks = LockManager::builder()
+                .prefix("")
+                .node(node.clone())
+                .build()
+                .unwrap();
             locks.scope(migrate()).await.expect("within the wait");
             APPLIED.load(SeqCst)
         };

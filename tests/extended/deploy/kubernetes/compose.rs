@@ -60,7 +60,7 @@ async fn three_nodes_pass_the_check_and_one_may_stop() {
         format!("redis://{}", address.expect("the port is on loopback"))
     };
     let urls: Vec<_> = services.values().map(url).collect();
-    let export = format!("export LOCK_NODES={}\n", urls.join(","));
+    let export = format!("export LOCK_NODES={} LOCK_PREFIX=shop:\n", urls.join(","));
     assert!(
         file.contains(&export)
             && read(&repository("examples/cron-service/README.md")).contains(&export)

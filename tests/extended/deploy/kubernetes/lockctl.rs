@@ -136,7 +136,7 @@ fn the_flag_that_the_cronjob_names_lets_its_command_log_in_to_the_same_redis() {
         command.args(["--", "sh", "-c", "echo $REDIS_PASSWORD"]);
         command.env("LOCK_NODES", format!("redis://:secret@{}", server.name()));
         command.env("LOCK_NODE_TIMEOUT_MS", "4000");
-        command.env("REDIS_PASSWORD", "secret");
+        command.envs([("REDIS_PASSWORD", "secret"), ("LOCK_PREFIX", "shop:")]);
         assert_eq!(run_with_input(&mut command, ""), password);
     }
 }

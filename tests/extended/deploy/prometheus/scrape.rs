@@ -38,7 +38,7 @@ struct Service {
 impl Service {
     async fn start(folder: &Path, nodes: &str, flags: &[&str]) -> Self {
         let mut command = example("payments");
-        command.env("LOCK_NODES", nodes);
+        command.envs([("LOCK_NODES", nodes), ("LOCK_ACCEPT", "no-prefix")]);
         Self::from_command(command, folder, flags).await
     }
 

@@ -50,7 +50,9 @@ async fn empty_nodes_repeat_each_job_unless_its_run_is_recorded() {
                 .args(["run", "--key"])
                 .args(*job)
                 .args(["--", "true"]);
-            command.env("LOCK_NODES", fleet.lock_nodes());
+            command
+                .env("LOCK_NODES", fleet.lock_nodes())
+                .env("LOCK_ACCEPT", "no-prefix");
             command.env("LOCK_NODE_TIMEOUT_MS", "5000");
             let output = command.output().unwrap();
             assert!(output.status.success(), "{output:?}");

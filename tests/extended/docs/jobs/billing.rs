@@ -75,7 +75,9 @@ async fn a_tenant_that_hangs_panics_or_fails_does_not_block_the_others() {
 
 fn replica(fleet: &Fleet, postgres: &Postgres, hangs_at: &str) -> Peer {
     let mut command = example("tenants_service");
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     command.env("DATABASE_URL", postgres.url());
     command.env("NOW", DUE.to_string());
     command.env("HANGS_AT", hangs_at);

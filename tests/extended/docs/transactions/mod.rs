@@ -48,7 +48,9 @@ async fn account_with_100_cents() -> (Postgres, PgPool) {
 /// Starts `service.rs`.
 fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
     let mut command = example("recipes_service");
-    command.env("LOCK_NODES", fleet.lock_nodes());
+    command
+        .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix");
     command.env("DATABASE_URL", postgres.url()).args(arguments);
     Peer::start(command)
 }

@@ -6,7 +6,7 @@ use lock_runtime::distributed_lock;
 use lock_tests::processes::lockctl;
 use lock_tests::{DEADLINE, Fleet, eventually};
 
-#[distributed_lock(key = "cron:invoices", cron = format!("0 {hour} * * *"), catch_up = "2h", wait = "20s", database = db, transaction = tx)]
+#[distributed_lock(key = "cron:invoices", cron = format!("0 {hour} * * *"), catch_up = "2h", wait = "20s", database = db, transaction = tx, max_hold = "30d")]
 async fn book_invoices(db: PgPool, hour: u64) -> Result<(), Error> {
     book(tx, "1", "invoice").await.map(drop)
 }
@@ -34,6 +34,7 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
         let mut command = lockctl::command();
         command.args(arguments.split(' ')).envs([
             ("LOCK_NODES", fleet.lock_nodes()),
+            ("LOCK_ACCEPT", "no-prefix".into()),
             ("LOCK_DATABASE", postgres.url()),
             ("LOCK_NODE_TIMEOUT_MS", "5000".into()),
         ]);

@@ -12,8 +12,9 @@ use tokio::net::TcpListener;
 const NODE_TIMEOUT: Duration = Duration::from_millis(200);
 
 fn manager(nodes: impl IntoIterator<Item = impl Into<NodeSpec>>) -> LockManager {
-    let builder = LockManager::builder().node_timeout(NODE_TIMEOUT);
-    let builder = nodes.into_iter().fold(builder, LockManagerBuilder::node);
+    let builder = LockManager::builder().prefix("").node_timeout(NODE_TIMEOUT);
+    let nodes = nodes.into_iter().map(|node| node.into().replicas(0));
+    let builder = nodes.fold(builder, LockManagerBuilder::node);
     builder.build().expect("the configuration is valid")
 }
 

@@ -30,7 +30,7 @@ fn recommended() -> Options {
 async fn deployment_with(first: Options) -> (Fleet, LockManager) {
     let fleet = Fleet::of([first, recommended(), recommended()]);
     fleet.bootstrap().await;
-    let locks = fleet.manager();
+    let locks = fleet.builder().accept("eviction").build().unwrap();
     (fleet, locks)
 }
 
@@ -140,7 +140,7 @@ async fn a_second_address_of_a_server_is_reported() {
     let proxy = Proxy::start(&servers[0]);
     proxy.set(Mode::Refuse);
     let urls = [servers[0].url(), proxy.url(), servers[2].url()];
-    let builder = LockManager::builder().node_timeout(TTL);
+    let builder = LockManager::builder().prefix("").node_timeout(TTL);
     let locks = urls
         .into_iter()
         .fold(builder, LockManagerBuilder::node)
@@ -170,7 +170,7 @@ async fn replicas_that_do_not_confirm_locks_or_are_missing_are_reported() {
     replica.command::<()>(&["REPLICAOF", "127.0.0.1", &port]);
     let with = |replicas| {
         let node = NodeSpec::from(primary.url()).replicas(replicas);
-        let builder = LockManager::builder().node(node);
+        let builder = LockManager::builder().prefix("").node(node);
         builder.node_timeout(TTL).build().unwrap()
     };
     let locks = with(0);
@@ -336,6 +336,7 @@ async fn an_even_number_of_nodes_and_a_tight_timeout_are_reported() {
 async fn a_cluster_member_that_is_listed_as_a_single_server_is_reported() {
     let server = recommended().in_cluster().start();
     let locks = LockManager::builder()
+        .prefix("")
         .node(server.url())
         .node_timeout(TTL)
         .build()
@@ -361,7 +362,10 @@ async fn a_remote_primary_without_tls_is_reported_behind_local_sentinels() {
             sentinel.command::<()>(&["SENTINEL", "MONITOR", name, host, &port, "2"]);
         }
         let url = watched.url(group).replace(group.name(), name);
-        let builder = LockManager::builder().node(url).node_timeout(5 * TTL);
+        let builder = LockManager::builder()
+            .prefix("")
+            .node(url)
+            .node_timeout(5 * TTL);
         let locks = builder.build().unwrap();
         let report = eventually_async(DEADLINE, "the primary responds", || async {
             let report = check(&locks).await;

@@ -95,6 +95,7 @@ async fn weak_persistence_is_reported() {
 async fn a_single_node_without_persistence_is_a_problem() {
     let server = RedisServer::options().also_permitted(READ_SETTINGS).start();
     let locks = LockManager::builder()
+        .prefix("")
         .node(server.url())
         .node_timeout(TTL)
         .build()

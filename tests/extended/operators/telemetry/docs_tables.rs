@@ -248,7 +248,8 @@ fn events_in(source: &str) -> Vec<EventRow> {
             "use `log!({level}, …)`, which contains a panic of the logger"
         );
     }
-    for (at, call) in source.match_indices("log!(") {
+    let calls = ["log!(", "log_or_print!("].map(|call| source.match_indices(call));
+    for (at, call) in calls.into_iter().flatten() {
         let line = source[..at].rsplit('\n').next().unwrap_or_default();
         if line.trim_start().starts_with("//") {
             continue;

@@ -144,6 +144,7 @@ async fn a_manager_corrects_the_gauges_that_a_dropped_one_has_cleared() {
 /// The label `lock_node` has the same name as in errors.
 async fn assert_one_series(url: String, servers: impl Iterator<Item = &RedisServer>) {
     let locks = LockManager::builder()
+        .prefix("")
         .node(url)
         .node_timeout(Duration::from_secs(1))
         .build()

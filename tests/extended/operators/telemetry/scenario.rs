@@ -82,7 +82,7 @@ async fn pay(locks: &LockManager, id: &str) -> Result<(), LockError> {
 #[distributed_lock(key = "tick:{id}", ttl = "30s", name = "tick", on_busy = skip, manager = locks)]
 async fn tick(locks: &LockManager, id: &str) {}
 
-#[distributed_lock(key = "report:{id}", ttl = "30s", every = "1h", name = "report", manager = locks)]
+#[distributed_lock(key = "report:{id}", ttl = "30s", every = "1h", name = "report", manager = locks, max_hold = "30d")]
 async fn report(locks: &LockManager, id: &str) -> Result<(), LockError> {
     Ok(())
 }

@@ -27,6 +27,7 @@ async fn released_data_is_kept_and_answered(shop: Shop) {
     let mut service = shop.service();
     service
         .env("LOCK_NODES", fleet.lock_nodes())
+        .env("LOCK_ACCEPT", "no-prefix")
         .env("LOCK_NODE_TIMEOUT_MS", "1500");
     let (_process, address) = listening(service).await;
     until_ready(&address).await;

@@ -26,6 +26,7 @@ async fn the_password_stays_hidden_if_the_server_quotes_it() {
     let server = RedisServer::options().without("AUTH").start();
     let url = format!("redis://{USER}:{PASSWORD_IN_URL}@{}", server.name());
     let locks = LockManager::builder()
+        .prefix("")
         .node(url)
         .build()
         .expect("invalid URL");

@@ -188,6 +188,8 @@ impl<'a> TestCase<'a> {
             }
         });
         let builder = LockManager::builder()
+            .prefix("")
+            .accept("restarts")
             .node_timeout(NODE_TIMEOUT)
             .max_ttl(MAX_TTL);
         let manager = nodes.fold(builder, LockManagerBuilder::node).build();

@@ -43,7 +43,7 @@ async fn the_certificates_of_all_servers_are_checked() {
     let options = Cluster::options().server(|server| server.behind_tls(&certificate));
     let cluster = options.start().await;
     let url = cluster.url();
-    let (url, _) = url.split_once('?').expect("options");
+    let url = url.split_once('?').expect("options").0.to_owned() + "?replicas=0";
     let another = Tls::new().ca_pem(Authority::new("another").pem());
     let locks = manager(NodeSpec::from(url).tls(another), Duration::from_secs(1));
     assert_refused(&locks, "is of an authority that is not trusted").await;

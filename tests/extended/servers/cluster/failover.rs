@@ -125,6 +125,7 @@ async fn with_replicas_a_granted_lock_is_on_the_promoted_replica() {
     let node = || NodeSpec::from(cluster.url()).replicas(1);
     let builder = || {
         LockManager::builder()
+            .prefix("")
             .node(node())
             .node_timeout(NODE_TIMEOUT * 3)
     };

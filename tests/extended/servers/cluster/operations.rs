@@ -299,18 +299,19 @@ async fn errors_suggest_the_right_scheme_for_clusters_and_single_servers() {
     let cluster = Cluster::start().await;
     let single = RedisServer::start();
     let cluster_as_single = cluster.servers()[0].url();
-    let single_as_cluster = single.url().replacen("redis://", "redis+cluster://", 1);
+    let single_as_cluster =
+        single.url().replacen("redis://", "redis+cluster://", 1) + "?replicas=0";
     for (url, scheme) in [
         (cluster_as_single, "redis+cluster://"),
         (single_as_cluster, "redis://"),
     ] {
-        let locks = LockManager::builder().node(&url).build();
+        let locks = LockManager::builder().prefix("").node(&url).build();
         let locks = locks.expect("a valid URL");
         assert_refused(&locks, scheme).await;
         assert!(!locks.ready().await);
     }
     let url = format!("{}/1", cluster.url());
-    let refused = LockManager::builder().node(url).build();
+    let refused = LockManager::builder().prefix("").node(url).build();
     assert!(matches!(refused, Err(ConfigError::Node { .. })));
 }
 

@@ -8,7 +8,11 @@ use std::time::Duration;
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn manager(url: &str) -> LockManager {
-    super::manager(url, NODE_TIMEOUT)
+    let replicas = usize::from(url.contains("replicas=1"));
+    super::manager(
+        lock_runtime::NodeSpec::from(url).replicas(replicas),
+        NODE_TIMEOUT,
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

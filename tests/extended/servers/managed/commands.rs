@@ -6,7 +6,7 @@ use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::RedisServer;
 use lock_tests::servers::gateway::Gateway;
 
-#[distributed_lock(key = "job:{id}", ttl = "60s", every = "1h", on_busy = error, manager = locks)]
+#[distributed_lock(key = "job:{id}", ttl = "60s", every = "1h", on_busy = error, manager = locks, max_hold = "30d")]
 async fn job(locks: &LockManager, id: u8) -> Result<u8, LockError> {
     Ok(id)
 }

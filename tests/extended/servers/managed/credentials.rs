@@ -177,7 +177,7 @@ async fn a_password_file_is_read_again_and_mistakes_in_it_cost_no_lock() {
     let server = &cluster.servers()[0];
     let file = file_with(b"\xef\xbb\xbfhunter1\r\n");
     let locks = manager(format!(
-        "redis+cluster://locks@{}?password_file={}",
+        "redis+cluster://locks@{}?replicas=0&password_file={}",
         server.name(),
         file.path().display()
     ));

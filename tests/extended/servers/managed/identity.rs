@@ -21,14 +21,23 @@ fn severity(report: &Report, kind: FindingKind) -> Option<Severity> {
 }
 
 #[tokio::test]
-async fn in_a_quorum_each_missing_field_is_logged_and_a_problem() {
+async fn in_a_quorum_each_missing_field_is_refused_and_a_problem() {
     logs::capture();
     let (server, others) = (RedisServer::start(), two_others());
     for field in [&["run_id"], &["uptime_in_seconds"], &["master_replid2"]] {
         let gateway = Gateway::hiding(&server, field);
         let alone = manager(gateway.url()).check().await;
         assert_eq!(severity(&alone, FindingKind::RestartsNotDetected), None);
-        let locks = manager(format!("{},{}", gateway.url(), others.lock_nodes()));
+        let builder = lock_tests::patient_builder()
+            .node(gateway.url())
+            .nodes(&others.lock_nodes());
+        let _refusing = builder.clone().build().unwrap();
+        logged(&format!(
+            "{}\" reason=\"its INFO",
+            gateway.url().replace("redis://", "")
+        ))
+        .await;
+        let locks = builder.accept("restarts").build().unwrap();
         let report = locks.check().await;
         assert_eq!(
             severity(&report, FindingKind::RestartsNotDetected),
@@ -36,7 +45,6 @@ async fn in_a_quorum_each_missing_field_is_logged_and_a_problem() {
             "{report}"
         );
         assert!(report.to_string().contains(field[0]), "{report}");
-        logged(field[0]).await;
     }
 }
 
@@ -46,7 +54,8 @@ async fn a_missing_field_is_not_zero() {
         .argument("--maxmemory-policy", "volatile-lru")
         .start();
     let gateway = Gateway::hiding(&server, &["maxmemory", "aof_enabled", "connected_slaves"]);
-    let report = manager(gateway.url() + "?replicas=1").check().await;
+    let builder = lock_tests::patient_builder().node(gateway.url() + "?replicas=1");
+    let report = builder.accept("eviction").build().unwrap().check().await;
     for (kind, expected) in [
         (FindingKind::Eviction, Some(Severity::Problem)),
         (FindingKind::NotChecked, Some(Severity::Warning)),

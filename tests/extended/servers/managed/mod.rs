@@ -17,6 +17,7 @@ fn manager(node: impl Into<NodeSpec>) -> LockManager {
 
 fn config_error(node: impl Into<NodeSpec>) -> String {
     LockManager::builder()
+        .prefix("")
         .node(node)
         .build()
         .expect_err("invalid")

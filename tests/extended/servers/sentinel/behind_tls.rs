@@ -53,8 +53,8 @@ async fn the_certificates_of_servers_and_sentinels_are_both_checked() {
     let watched = options.replicas(0).start().await;
     let group = watched.group();
     let url = watched.url(group);
-    let (url, _) = url.split_once('?').expect("options");
-    let trusting = |pem: String| NodeSpec::from(url).tls(Tls::new().ca_pem(pem));
+    let url = url.split_once('?').expect("options").0.to_owned() + "?replicas=0";
+    let trusting = |pem: String| NodeSpec::from(&url).tls(Tls::new().ca_pem(pem));
     for (authority, untrusted) in [
         (&server_authority, watched.sentinels()[0].name()),
         (&sentinel_authority, group.servers()[0].name()),

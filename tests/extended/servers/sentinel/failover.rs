@@ -271,7 +271,10 @@ async fn servers_and_sentinels_can_have_different_logins() {
     cycle(&locks, "before", TTL).await;
     for (url, reason) in [
         (url.replace("s3ntinel", "hunter2"), "WRONGPASS"),
-        (url.split_once('?').expect("a login").0.to_owned(), "NOAUTH"),
+        (
+            url.split_once('?').expect("a login").0.to_owned() + "?replicas=0",
+            "NOAUTH",
+        ),
         (url.replace("s3rver", "hunter2"), "WRONGPASS"),
     ] {
         let error = refusal(&manager(&url)).await;

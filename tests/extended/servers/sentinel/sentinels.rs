@@ -93,7 +93,11 @@ fn start_fake_sentinels() -> ([RedisServer; 2], [FakeSentinel; 3], LockManager) 
 
 fn group_url(sentinels: &[FakeSentinel]) -> String {
     let hosts: Vec<_> = sentinels.iter().map(FakeSentinel::name).collect();
-    format!("redis+sentinel://{}{}/g", acl::login(), hosts.join(","))
+    format!(
+        "redis+sentinel://{}{}/g?replicas=0",
+        acl::login(),
+        hosts.join(",")
+    )
 }
 
 /// Waits until locks are acquired on this server. Each call has its own key, because a key may stay on the old primary.

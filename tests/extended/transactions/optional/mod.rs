@@ -184,7 +184,7 @@ async fn a_call_waits_for_the_rows_and_is_then_busy() {
 
 #[tokio::test]
 async fn a_nightly_job_commits_once_while_redis_is_down_and_no_standby_fails() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", catch_up = "24h", database = db, transaction = tx, redis = optional)]
+    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", catch_up = "24h", database = db, transaction = tx, redis = optional, max_hold = "30d")]
     async fn job(db: PgPool) -> Result<(), Error> {
         book(tx, "job", "").await.map(drop)
     }

@@ -65,6 +65,7 @@ impl Storm {
             .env("LISTEN", self.ports[service].address().to_string())
             .env("DATABASE_URL", &self.database)
             .env("LOCK_NODES", self.redis.url())
+            .env("LOCK_ACCEPT", "no-prefix")
             .envs((service == 2).then_some(("OPTIONAL", "1")))
             .envs((self.setup == Setup::Pooler).then_some(("POOLER", "yes")));
         let mut process = Peer::start(command);

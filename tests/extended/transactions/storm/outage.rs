@@ -40,6 +40,7 @@ async fn run(setup: Setup) {
                     &nodes
                 },
             )
+            .env("LOCK_ACCEPT", "no-prefix")
             .envs([("OPTIONAL", "8"), ("LOCK_MAX_TTL", "8s")])
             .envs(pooler.as_ref().map(|_| ("POOLER", "yes")));
         let mut process = Peer::start(command);

@@ -44,6 +44,7 @@ pub(crate) async fn run(
 ) {
     let nodes = std::env::var("LOCK_NODES").expect("LOCK_NODES lists the nodes");
     let locks = LockManager::builder()
+        .prefix("")
         .nodes(&nodes)
         .max_ttl(MAX_TTL)
         .node_timeout(NODE_TIMEOUT)

@@ -63,7 +63,7 @@ pub(crate) async fn hold(options: Options) -> Outcome {
     fleet.bootstrap().await;
     // Use the default `node_timeout`, rather than the longer one that `Fleet::builder` sets.
     let urls = fleet.urls().into_iter();
-    let builder = urls.fold(LockManager::builder(), LockManagerBuilder::node);
+    let builder = urls.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
     let locks = builder.build().expect("the configuration is valid");
     ready(&locks).await;
 

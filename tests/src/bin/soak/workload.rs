@@ -234,7 +234,8 @@ impl Workload {
             Some(Leak::Memory) => std::mem::forget(vec![0_u8; 8192]),
             Some(Leak::Managers) => {
                 let nodes = self.urls.iter();
-                let another = nodes.fold(LockManager::builder(), LockManagerBuilder::node);
+                let another =
+                    nodes.fold(LockManager::builder().prefix(""), LockManagerBuilder::node);
                 std::mem::forget(another.build());
             }
             Some(Leak::Waiters) => {

@@ -80,6 +80,7 @@ pub(super) fn fix(cause: DownCause) -> &'static str {
             "use one node for a primary and its replicas (redis+sentinel://host:26379,host:26379/group), or make it an \
              independent server (REPLICAOF NO ONE); change all services"
         }
+        DownCause::Unsafe => "do as its reason says; `lockctl check` also shows its other findings",
         DownCause::SameServer => "replace it with another server, in all services",
         DownCause::InCluster => {
             "name the whole cluster as one node (redis+cluster://host:6379,host:6379), or use an independent server"

@@ -1,6 +1,7 @@
 //! Derives findings from the facts collected about a deployment. This module does no I/O and reads no clock.
 
 mod down;
+mod refusals;
 mod server;
 mod storage;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use super::finding::{Finding, FindingKind as Kind, Severity};
 use crate::node::VotingState;
 use crate::node::redis::admin::facts::{Diagnosis, Facts, Missing, ServerFound};
+use crate::node::risks::RiskSettings;
 
 /// The input to a check: each node's diagnosis, and the manager's settings.
 #[derive(Clone, Debug)]
@@ -19,6 +21,7 @@ pub(super) struct Deployment {
     pub(super) needed: usize,
     pub(super) node_timeout: Duration,
     pub(super) max_ttl: Duration,
+    pub(super) risks: RiskSettings,
 }
 
 impl Deployment {
@@ -108,6 +111,7 @@ pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
         all_are_new: deployment.is_new(),
         has_jobs: deployment.has_jobs(),
     };
+    findings.check_refusals(deployment);
     findings.check_quorum(deployment);
     for node in &deployment.nodes {
         for server in &node.servers {

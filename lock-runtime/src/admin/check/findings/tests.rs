@@ -6,6 +6,7 @@ use super::*;
 use crate::admin::check::finding::DownCause;
 use crate::admin::check::{Report, ServerState};
 use crate::node::redis::admin::facts::{Info, Security};
+use crate::node::risks::{Risk, Risks};
 use Severity::{Note, Problem, Warning};
 
 fn good() -> Facts {
@@ -48,6 +49,10 @@ fn deployment(found: impl IntoIterator<Item = ServerFound>) -> Deployment {
         nodes,
         node_timeout: Duration::from_millis(50),
         max_ttl: Duration::from_secs(60),
+        risks: RiskSettings {
+            accepted: Risks::default().with(Risk::ALL),
+            ..RiskSettings::default()
+        },
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::commands::{MARK, NOTHING, REGISTER_WAITER, RELEASE, RELEASE_JOB, UNMARK};
 use super::*;
 use crate::node::Watch;
+use crate::node::risks::{Risk, Risks};
 use crate::node::testing::{self, ask};
 use crate::telemetry::NodeMeter;
 
@@ -188,7 +189,7 @@ pub(in crate::node) fn config(
         replicas,
         max_ttl: None,
         prefix: "shop:".into(),
-        warned_of_eviction: Arc::default(),
+        accepted: Risks::default().with(Risk::ALL),
         servers: NodeServers::new(&ServerIds::new(Duration::ZERO), &"fake".into()),
         drivers: {
             let (drivers, driving) = Drivers::new();

@@ -107,7 +107,11 @@ impl Project {
     pub(super) fn command(&self, nodes: Option<&str>) -> Command {
         let mut command = Command::new(target().join("debug").join(self.name));
         command.env_clear().env("LOCK_NODE_TIMEOUT_MS", "5000");
-        command.envs(nodes.map(|nodes| ("LOCK_NODES", nodes)));
+        command.envs(
+            nodes
+                .into_iter()
+                .flat_map(|nodes| [("LOCK_NODES", nodes), ("LOCK_PREFIX", "locks:")]),
+        );
         command
     }
 

@@ -1,0 +1,80 @@
+//! Generates the code that recognizes an axum handler by the types of its parameters. See
+//! `lock-runtime/src/call/handler.rs`.
+
+use proc_macro2::{Span, TokenStream, TokenTree};
+use quote::{ToTokens, quote_spanned};
+use syn::{FnArg, GenericParam, Type};
+
+use super::stacked::Earlier;
+use crate::args::Options;
+use crate::item::{Form, Function};
+
+/// Common types that are no extractors. A function with only these keeps the plain expansion.
+const PLAIN_TYPES: [&str; 10] = [
+    "String", "bool", "i32", "i64", "u8", "u16", "u32", "u64", "u128", "usize",
+];
+
+/// Generates the statement that declares `__lock_kind`, or returns `None` if the function keeps the default of its
+/// arguments or cannot be a handler.
+pub(super) fn kind(
+    options: &Options,
+    function: &Function,
+    krate: &TokenStream,
+) -> Option<TokenStream> {
+    let has_own_default = options.on_cancel.is_some()
+        || options.remember.is_some()
+        || options.database.is_some()
+        || options.is_job();
+    let earlier = Earlier::of(&function.body.content());
+    if has_own_default
+        || earlier.is_some_and(|earlier| !earlier.may_be_handler)
+        || !may_move(function)
+    {
+        return None;
+    }
+
+    let mixed = Span::mixed_site();
+    let kinds = function.signature.inputs.iter().filter_map(|input| match input {
+        // An attribute can remove the parameter, or allow a lint that its type would trigger again here.
+        FnArg::Typed(parameter) if parameter.attrs.is_empty() && may_be_extractor(&parameter.ty) => {
+            let ty = &parameter.ty;
+            Some(quote_spanned!(mixed=> #krate::__private::Extractor::<#ty>::MAYBE.__lock_kind()))
+        }
+        _ => None,
+    });
+    let kind = kinds.reduce(|first, next| quote_spanned!(mixed=> #first.or(#next)))?;
+    Some(quote_spanned!(mixed=> let __lock_kind = #kind;))
+}
+
+/// Whether the body can be known to be `Send + 'static`. In a generic function, that can depend on the caller.
+fn may_move(function: &Function) -> bool {
+    let signature = &function.signature;
+    let is_owned = |input: &FnArg| matches!(input, FnArg::Typed(parameter) if !is_borrowed_or_generic(parameter.ty.to_token_stream()));
+    let mut generics = signature.generics.params.iter();
+    matches!(function.form, Form::Async)
+        && generics.all(|parameter| matches!(parameter, GenericParam::Const(_)))
+        && signature.inputs.iter().all(is_owned)
+}
+
+/// Whether a type contains `impl`, or a reference or lifetime other than `'static`.
+fn is_borrowed_or_generic(ty: TokenStream) -> bool {
+    let trees: Vec<_> = ty.into_iter().collect();
+    let is_static =
+        |at: usize| matches!(trees.get(at), Some(TokenTree::Ident(name)) if name == "static");
+    trees.iter().enumerate().any(|(at, tree)| match tree {
+        TokenTree::Group(group) => is_borrowed_or_generic(group.stream()),
+        TokenTree::Ident(name) => name == "impl",
+        TokenTree::Punct(mark) if mark.as_char() == '&' => !is_static(at + 2),
+        TokenTree::Punct(mark) if mark.as_char() == '\'' => !is_static(at + 1),
+        _ => false,
+    })
+}
+
+fn may_be_extractor(ty: &Type) -> bool {
+    match ty {
+        Type::Group(inner) => may_be_extractor(&inner.elem),
+        Type::Paren(inner) => may_be_extractor(&inner.elem),
+        Type::Path(ty) => !PLAIN_TYPES.iter().any(|name| ty.path.is_ident(name)),
+        _ => false,
+    }
+}

@@ -1,0 +1,77 @@
+//! Findings about the settings and servers that a service refuses, each with the exact setting that accepts them.
+
+use std::sync::Arc;
+
+use super::{Deployment, Findings};
+use crate::admin::check::finding::{FindingKind as Kind, Severity};
+use crate::node::redis::admin::facts::{Facts, ServerFound};
+use crate::node::redis::info::read_info;
+use crate::node::risks::Risk;
+
+const REFUSED: (Severity, Kind) = (Severity::Problem, Kind::NotAccepted);
+
+impl Findings {
+    pub(super) fn check_refusals(&mut self, deployment: &Deployment) {
+        let settings = &deployment.risks;
+        let mut found = Vec::new();
+        if settings.lacks_prefix {
+            found.push((None, Risk::NoPrefix));
+        }
+        for (node, facts) in servers(deployment) {
+            let info = facts.info.clone().unwrap_or_else(|_| read_info(""));
+            found.extend(info.risks(!self.is_single).map(|risk| (Some(node), risk)));
+        }
+        found.retain(|(_, risk)| !settings.accepted.contains(*risk));
+        found.dedup();
+
+        let all = settings.accepted.with(found.iter().map(|(_, risk)| *risk));
+        for (node, risk) in found {
+            let (summary, impact, fix) = match risk {
+                Risk::NoPrefix => (
+                    "the prefix is unset or empty",
+                    "a service does not start, unless its code sets the prefix",
+                    "if the service has a prefix, set LOCK_PREFIX here too. If it has run without one, it must stay without one, so",
+                ),
+                Risk::Eviction => (
+                    "it is refused, because it evicts keys",
+                    "a new process does not use it",
+                    "set maxmemory-policy noeviction, or",
+                ),
+                Risk::Restarts => (
+                    "it is refused, because its restarts cannot be detected",
+                    "a new process does not use it",
+                    "permit +info, or",
+                ),
+            };
+            let fix = format!("{fix} set LOCK_ACCEPT={all}");
+            self.add(node, REFUSED, summary, impact, fix);
+        }
+
+        if settings.lacks_replicas {
+            let counts =
+                servers(deployment).filter_map(|(_, facts)| facts.info.as_ref().ok()?.replicas);
+            let fix = match counts.min() {
+                Some(0) => "add replicas=0 to its URL, because a primary has no replica".to_owned(),
+                Some(count) => format!(
+                    "add replicas={count} to its URL, or accept two holders after a failover with replicas=0"
+                ),
+                None => "add replicas= to its URL, with the number of replicas of each primary"
+                    .to_owned(),
+            };
+            let summary = "the URL of a Sentinel group or a Cluster lacks replicas=";
+            self.add(None, REFUSED, summary, "a service does not start", fix);
+        }
+    }
+}
+
+/// Returns each reachable server, with the name of its node.
+fn servers(deployment: &Deployment) -> impl Iterator<Item = (&Arc<str>, &Facts)> {
+    deployment.nodes.iter().flat_map(|node| {
+        node.servers
+            .iter()
+            .filter_map(|server| match &server.found {
+                ServerFound::Facts(facts) => Some((&node.node, &**facts)),
+                ServerFound::Embedded | ServerFound::Down(_) => None,
+            })
+    })
+}

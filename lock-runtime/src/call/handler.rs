@@ -1,0 +1,225 @@
+//! Finishes the body of an axum handler whose client disconnects.
+//!
+//! The body runs in its caller's task, and moves to its own only if that caller is dropped. This needs `Send + 'static`,
+//! which axum requires of a handler anyway. Other functions must not get that bound, and the macro sees only the names of
+//! types, so method lookup decides: it follows `Deref` to the first wrapper whose bounds a parameter's type meets.
+
+use std::marker::PhantomData;
+use std::ops::Deref;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use std::{fmt, mem, thread};
+
+use axum_core::extract::{FromRequest, FromRequestParts};
+use futures_util::FutureExt;
+use futures_util::future::{Either, pending, select};
+
+use super::Guard;
+use super::body::Run;
+use super::outcome::{Nodes, Ran};
+use crate::error::LockError;
+use crate::lease::current;
+
+/// How long a body without `max_hold` continues after its caller has gone. One that hangs would keep its lock forever.
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Stands for a parameter of type `T`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Extractor<T: ?Sized>(BodyExtractor<T>);
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct BodyExtractor<T: ?Sized>(NoExtractor, PhantomData<T>);
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NoExtractor(Function);
+
+impl<T: ?Sized> Extractor<T> {
+    /// The only value of this type.
+    pub const MAYBE: Self = Self(BodyExtractor(NoExtractor(Function), PhantomData));
+}
+
+// An extractor such as `Path<T>` or `State<T>` dereferences to `T`, which is also a valid state for it. That rules out
+// the ordinary types that axum can extract too, such as `String` and `HeaderMap`.
+impl<T: Deref<Target: Sized> + FromRequestParts<T::Target>> Extractor<T> {
+    /// Returns the kind of function that has this parameter.
+    #[must_use]
+    pub fn __lock_kind(&self) -> Handler {
+        Handler
+    }
+}
+
+#[allow(clippy::unused_self, reason = "only methods are found through `Deref`")]
+impl<T: Deref<Target: Sized> + FromRequest<T::Target>> BodyExtractor<T> {
+    pub fn __lock_kind(&self) -> Handler {
+        Handler
+    }
+}
+
+impl NoExtractor {
+    pub fn __lock_kind(&self) -> Function {
+        self.0
+    }
+}
+
+impl<T: ?Sized> Deref for Extractor<T> {
+    type Target = BodyExtractor<T>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl<T: ?Sized> Deref for BodyExtractor<T> {
+    type Target = NoExtractor;
+
+    fn deref(&self) -> &NoExtractor {
+        &self.0
+    }
+}
+
+/// A function without an extractor, whose body is dropped with its caller.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Function;
+
+/// A function with an extractor.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Handler;
+
+#[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
+impl Function {
+    pub fn or<Kind>(self, other: Kind) -> Kind {
+        other
+    }
+
+    pub fn hold<F: Future>(self, body: F) -> F {
+        body
+    }
+
+    pub fn run<'a, F: Future>(
+        self,
+        guard: &'a mut Guard,
+        body: Pin<&'a mut F>,
+        _error_text: fn(&()) -> Option<String>,
+    ) -> Run<'a, F> {
+        guard.run(body)
+    }
+}
+
+#[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
+impl Handler {
+    pub fn or<Kind>(self, _: Kind) -> Self {
+        self
+    }
+
+    pub fn hold<F: Future>(self, body: F) -> Movable<F> {
+        Movable(Some(Box::pin(body)))
+    }
+
+    pub fn run<'a, F>(
+        self,
+        guard: &'a mut Guard,
+        body: Pin<&'a mut Movable<F>>,
+        error_text: fn(&F::Output) -> Option<String>,
+    ) -> HandlerRun<'a, F>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        HandlerRun {
+            run: guard.run(body),
+            error_text,
+            is_nested: current::innermost().is_some(),
+        }
+    }
+}
+
+/// A body that can move to another task after it has started.
+pub struct Movable<F>(Option<Pin<Box<F>>>);
+
+impl<F: Future> Future for Movable<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        self.0
+            .as_mut()
+            .map_or(Poll::Pending, |body| body.poll_unpin(cx))
+    }
+}
+
+pub struct HandlerRun<'a, F: Future<Output: Send + 'static> + Send + 'static> {
+    run: Run<'a, Movable<F>>,
+    error_text: fn(&F::Output) -> Option<String>,
+    /// A nested body ends with the function around it, because it may rely on that function's lock.
+    is_nested: bool,
+}
+
+impl<F: Future<Output: Send + 'static> + Send + 'static> Future for HandlerRun<'_, F> {
+    type Output = Result<F::Output, LockError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.run.poll_unpin(cx)
+    }
+}
+
+impl<F: Future<Output: Send + 'static> + Send + 'static> Drop for HandlerRun<'_, F> {
+    fn drop(&mut self) {
+        let Run { guard, body } = &mut self.run;
+        if body.is_none() || self.is_nested || thread::panicking() {
+            return;
+        }
+        if guard.request.options.callers_runtime().is_ok()
+            && let Some(body) = body.take().and_then(|mut body| body.0.take())
+        {
+            let empty = Guard::new(guard.request.clone());
+            mem::replace(*guard, empty).finish_without_caller(body, self.error_text);
+        }
+    }
+}
+
+impl Guard {
+    fn finish_without_caller<F>(self, body: F, error_text: fn(&F::Output) -> Option<String>)
+    where
+        F: Future<Output: Send + 'static> + Send + Unpin + 'static,
+    {
+        let lease = self.lease().shared();
+        let limit = async move {
+            if lease.options.max_hold().is_some() {
+                pending::<()>().await;
+            }
+            let timer = pin!(async { tokio::time::sleep(LIMIT).await });
+            lease.quorum.runtime.run(timer).await;
+        };
+        let limited = async move {
+            match select(body, pin!(limit)).await {
+                Either::Left((output, _)) => Some(output),
+                Either::Right(_) => None,
+            }
+        };
+        let failure = move |ran: &Ran<Option<F::Output>>| match &ran.output {
+            Some(output) => error_text(output),
+            None => Some(format!(
+                "it was cancelled {LIMIT:?} after its client had disconnected; set max_hold if it needs more time"
+            )),
+        };
+        let work = |guard: Self| guard.complete(Nodes, limited, |_| true, ());
+        // The first poll spawns the task, which then reports its own outcome.
+        drop(self.in_task(work, failure).now_or_never());
+    }
+}
+
+impl<F> fmt::Debug for Movable<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Movable").finish_non_exhaustive()
+    }
+}
+
+impl<F: Future<Output: Send + 'static> + Send + 'static> fmt::Debug for HandlerRun<'_, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.run.fmt(f)
+    }
+}

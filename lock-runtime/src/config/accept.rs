@@ -1,0 +1,117 @@
+//! Refuses settings that silently make locks unsafe, unless the operator has accepted their risk.
+
+use super::LockManagerBuilder;
+use super::mistakes::trim_wrapping;
+use super::node_spec::ParsedNode;
+use crate::error::ConfigError;
+use crate::node::redis::Endpoint;
+use crate::node::risks::{Risk, RiskSettings, Risks};
+
+const NO_PREFIX: &str = "it is unset or empty. A service that has run without a prefix must stay without one, or its \
+    jobs and payments run again";
+
+const NO_REPLICAS: &str = "a failover can grant a held lock again, unless the Redis replicas confirm each lock; add \
+    replicas=N to the URL, where N is the number of replicas of each primary, or accept that risk with replicas=0";
+
+/// What `lockctl` builds a manager for. Its operator commands must also work where a service refuses to start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// Taking locks, as a service does.
+    #[default]
+    Lock,
+    /// Inspecting or changing stored data, which needs the right prefix but no safe server.
+    Repair,
+    /// Reporting what a service would refuse.
+    Check,
+}
+
+/// Prepares a builder for `lockctl`, whose empty `--prefix` is no more deliberate than an empty variable.
+pub fn for_lockctl(mut builder: LockManagerBuilder, purpose: Purpose) -> LockManagerBuilder {
+    builder.purpose = purpose;
+    builder.allows_empty_prefix = false;
+    builder
+}
+
+impl LockManagerBuilder {
+    /// Accepts the risks in a comma-separated list, in addition to those in `LOCK_ACCEPT`. By default, a manager refuses
+    /// all of them.
+    ///
+    /// | Word | Allows | Risk |
+    /// |---|---|---|
+    /// | `no-prefix` | An unset or empty [prefix](Self::prefix) | Other environments and applications can share or delete its keys. |
+    /// | `eviction` | A server with a `maxmemory` and an evicting policy | A held lock can be granted again, and a finished job can run again. |
+    /// | `restarts` | One of several servers whose `INFO` is forbidden or hides restarts | A held lock can be granted again after restarts. |
+    ///
+    /// [`build`](Self::build) rejects any other word.
+    pub fn accept(mut self, risks: &str) -> Self {
+        let words = trim_wrapping(risks).split(',').map(trim_wrapping);
+        self.accepted
+            .extend(words.filter(|word| !word.is_empty()).map(str::to_owned));
+        self
+    }
+
+    pub(super) fn check_risks(&self, nodes: &[ParsedNode]) -> Result<RiskSettings, ConfigError> {
+        let is_in_memory = |node: &ParsedNode| matches!(node, ParsedNode::Memory(_));
+        let is_for_tests = self.nodes_from_env == 0 && nodes.iter().all(is_in_memory);
+        let settings = RiskSettings {
+            accepted: self.read_accepted()?,
+            lacks_prefix: self.prefix.is_empty() && !self.allows_empty_prefix && !is_for_tests,
+            lacks_replicas: nodes.iter().any(lacks_replicas),
+        };
+
+        if settings.lacks_prefix
+            && !settings.accepted.contains(Risk::NoPrefix)
+            && self.purpose != Purpose::Check
+        {
+            let accepted = settings.accepted.with([Risk::NoPrefix]);
+            return Err(ConfigError::Variable {
+                name: "LOCK_PREFIX",
+                reason: format!(
+                    "{NO_PREFIX}: set LOCK_ACCEPT={accepted}, or call `.prefix(\"\")`. Give a new service its own prefix in each \
+                     environment, such as `prod:locks:`"
+                ),
+            });
+        }
+
+        // A Sentinel group or a Cluster is always the only node.
+        if settings.lacks_replicas && self.purpose == Purpose::Lock {
+            return Err(ConfigError::Node {
+                position: 1,
+                node: nodes[0].name(),
+                is_from_env: self.nodes_from_env > 0,
+                reason: NO_REPLICAS.to_owned(),
+            });
+        }
+        Ok(settings)
+    }
+
+    /// Returns the risks for which a server is not refused.
+    pub(super) fn tolerated(&self, settings: &RiskSettings) -> Risks {
+        match self.purpose {
+            Purpose::Lock => settings.accepted.clone(),
+            Purpose::Repair | Purpose::Check => settings.accepted.with(Risk::ALL),
+        }
+    }
+
+    fn read_accepted(&self) -> Result<Risks, ConfigError> {
+        let read = |(index, word): (usize, &String)| {
+            let risk = Risk::ALL.into_iter().find(|risk| risk.word() == word);
+            // The word is not shown, because a broken env file can append a line with a password.
+            risk.ok_or_else(|| ConfigError::Variable {
+                name: "LOCK_ACCEPT",
+                reason: format!(
+                    "its word {} is unknown; write no-prefix, eviction or restarts, separated by commas",
+                    index + 1
+                ),
+            })
+        };
+        let risks: Result<Vec<_>, _> = self.accepted.iter().enumerate().map(read).collect();
+        Ok(Risks::default().with(risks?))
+    }
+}
+
+fn lacks_replicas(node: &ParsedNode) -> bool {
+    matches!(node, ParsedNode::Server(server)
+        if server.replicas.is_none() && !matches!(server.endpoint, Endpoint::Server(_)))
+}

@@ -1,0 +1,154 @@
+//! The body of an axum handler finishes after its client has disconnected. Other functions are cancelled.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use lock_runtime::{LockError, LockManager, distributed_lock};
+use lock_tests::logs;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+struct Shop(Arc<AtomicU8>);
+
+impl Shop {
+    async fn write_twice(&self, pause: u32) -> Result<(), LockError> {
+        self.0.fetch_add(1, SeqCst);
+        sleep(SECOND * pause).await;
+        lock_runtime::assert_held();
+        self.0.fetch_add(1, SeqCst);
+        Ok(())
+    }
+}
+
+/// Drops the call between its writes. Returns how many it has made by the end of a shutdown.
+async fn writes<F: Future>(call: impl FnOnce(Shop) -> F) -> u8 {
+    let (locks, shop) = (LockManager::in_memory(), Shop::default());
+    let call = timeout(SECOND, locks.scope(call(shop.clone())));
+    assert!(call.await.is_err());
+    let report = locks.shutdown(SECOND * 3600).await;
+    assert_eq!((report.stopped, report.left), (0, 0));
+    shop.0.load(SeqCst)
+}
+
+#[distributed_lock(key = "seat:{id}", ttl = "8s")]
+async fn buy(State(shop): State<Shop>, Path(id): Path<u32>) -> Result<(), LockError> {
+    shop.write_twice(id).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_is_recognized_by_the_type_of_any_parameter() {
+    type Order = Json<u32>;
+
+    #[distributed_lock(key = "seat")]
+    async fn aliased(shop: Shop, order: Order) -> Result<impl IntoResponse, LockError> {
+        shop.write_twice(order.0).await
+    }
+    #[distributed_lock(key = "seat")]
+    #[distributed_lock(key = "hall", permits = 2)]
+    async fn stacked(shop: Shop, id: Path<u32>) -> Result<(), LockError> {
+        shop.write_twice(*id).await
+    }
+
+    assert_eq!(writes(|shop| buy(State(shop), Path(5))).await, 2);
+    assert_eq!(writes(|shop| aliased(shop, Json(5))).await, 2);
+    assert_eq!(writes(|shop| stacked(shop, Path(5))).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_its_client_it_gets_max_hold_or_thirty_seconds() {
+    #[distributed_lock(key = "seat", max_hold = "1m")]
+    async fn limited(shop: Shop, Path(pause): Path<u32>) -> Result<(), LockError> {
+        shop.write_twice(pause).await
+    }
+
+    logs::capture();
+    assert_eq!(writes(|shop| buy(State(shop), Path(30))).await, 2);
+    assert_eq!(writes(|shop| buy(State(shop), Path(32))).await, 1);
+    assert!(logs::captured().contains("30s after its client had disconnected; set max_hold"));
+    assert_eq!(writes(|shop| limited(shop, Path(50))).await, 2);
+    assert_eq!(writes(|shop| limited(shop, Path(70))).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_keeps_its_lock_and_logs_its_error() {
+    #[distributed_lock(key = "seat")]
+    async fn fails(_: Path<u32>) -> anyhow::Result<()> {
+        sleep(SECOND * 5).await;
+        anyhow::bail!("sold out")
+    }
+
+    logs::capture();
+    let locks = LockManager::in_memory();
+    timeout(SECOND, locks.scope(fails(Path(1))))
+        .await
+        .unwrap_err();
+    assert!(locks.lock("seat").acquire().await.unwrap_err().is_busy());
+    locks
+        .lock("seat")
+        .wait(SECOND * 10)
+        .run(|_| sleep(SECOND))
+        .await
+        .unwrap();
+    assert!(logs::captured().contains("sold out"));
+    assert_eq!(
+        (locks.stats().failed_without_caller, locks.stats().cancelled),
+        (1, 0)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_its_client_it_sees_task_locals_and_has_no_limit() {
+    tokio::task_local!(static USER: u8);
+
+    #[distributed_lock(key = "seat")]
+    async fn user(_: Path<u32>) -> Result<u8, LockError> {
+        sleep(SECOND * 100).await;
+        Ok(USER.get())
+    }
+
+    let call = LockManager::in_memory().scope(USER.scope(7, user(Path(1))));
+    assert_eq!(call.await.unwrap(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_functions_are_cancelled_and_need_not_be_send() {
+    mod web {
+        pub(super) struct Json<T>(pub(super) T);
+    }
+
+    #[distributed_lock(key = "seat")]
+    async fn same_name(
+        web::Json(shop): web::Json<Rc<Shop>>,
+        _: http::HeaderMap,
+    ) -> Result<(), LockError> {
+        shop.write_twice(5).await
+    }
+    #[distributed_lock(key = "seat")]
+    async fn borrows(shop: &Shop, _: Path<u32>) -> Result<(), LockError> {
+        shop.write_twice(5).await
+    }
+    #[distributed_lock(key = "seat", on_cancel = stop)]
+    #[distributed_lock(key = "hall")]
+    async fn stops(State(shop): State<Shop>) -> Result<(), LockError> {
+        shop.write_twice(5).await
+    }
+    #[distributed_lock(key = "hall")]
+    async fn around(shop: Shop) -> Result<(), LockError> {
+        buy(State(shop), Path(5)).await
+    }
+
+    let headers = http::HeaderMap::new();
+    assert_eq!(
+        writes(|shop| same_name(web::Json(Rc::new(shop)), headers)).await,
+        1
+    );
+    assert_eq!(writes(async |shop| borrows(&shop, Path(1)).await).await, 1);
+    assert_eq!(writes(|shop| stops(State(shop))).await, 1);
+    assert_eq!(writes(around).await, 1);
+}
