@@ -1,9 +1,9 @@
 //! Generates the code that recognizes an axum handler by the types of its parameters. See
-//! `lock-runtime/src/call/handler.rs`.
+//! `lock-runtime/src/call/extractor.rs`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
-use syn::{FnArg, GenericParam, Type};
+use syn::{Attribute, FnArg, GenericParam, PatType, Type};
 
 use super::stacked::Earlier;
 use crate::args::Options;
@@ -35,8 +35,7 @@ pub(super) fn kind(
 
     let mixed = Span::mixed_site();
     let kinds = function.signature.inputs.iter().filter_map(|input| match input {
-        // An attribute can remove the parameter, or allow a lint that its type would trigger again here.
-        FnArg::Typed(parameter) if parameter.attrs.is_empty() && may_be_extractor(&parameter.ty) => {
+        FnArg::Typed(parameter) if !is_conditional(parameter) && may_be_extractor(&parameter.ty) => {
             let ty = &parameter.ty;
             Some(quote_spanned!(mixed=> #krate::__private::Extractor::<#ty>::MAYBE.__lock_kind()))
         }
@@ -44,6 +43,15 @@ pub(super) fn kind(
     });
     let kind = kinds.reduce(|first, next| quote_spanned!(mixed=> #first.or(#next)))?;
     Some(quote_spanned!(mixed=> let __lock_kind = #kind;))
+}
+
+/// Whether an attribute can remove the parameter, or allows a lint that its type would trigger again.
+fn is_conditional(parameter: &PatType) -> bool {
+    let is_about_its_name = |attribute: &Attribute| {
+        let lints = attribute.meta.require_list();
+        lints.is_ok_and(|lints| lints.tokens.to_string().starts_with("unused"))
+    };
+    !parameter.attrs.iter().all(is_about_its_name)
 }
 
 /// Whether the body can be known to be `Send + 'static`. In a generic function, that can depend on the caller.

@@ -59,7 +59,12 @@ fn find_call(lease: &Ident, method: &str, tokens: TokenStream) -> Option<Ident> 
         [TokenTree::Ident(name), dot, TokenTree::Ident(called), ..]
             if name == lease && is_punct(dot, '.') && called == method =>
         {
-            let is_field = trees[..at].last().is_some_and(|tree| is_punct(tree, '.'));
+            // Two dots are a range.
+            let dots = trees[..at]
+                .iter()
+                .rev()
+                .take_while(|tree| is_punct(tree, '.'));
+            let is_field = dots.count() == 1;
             (!is_field).then(|| called.clone())
         }
         _ => None,

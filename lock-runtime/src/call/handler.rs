@@ -1,17 +1,13 @@
 //! Finishes the body of an axum handler whose client disconnects.
 //!
 //! The body runs in its caller's task, and moves to its own only if that caller is dropped. This needs `Send + 'static`,
-//! which axum requires of a handler anyway. Other functions must not get that bound, and the macro sees only the names of
-//! types, so method lookup decides: it follows `Deref` to the first wrapper whose bounds a parameter's type meets.
+//! which axum requires of a handler anyway. Other functions must not get that bound, so `extractor.rs` tells them apart.
 
-use std::marker::PhantomData;
-use std::ops::Deref;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, mem, thread};
 
-use axum_core::extract::{FromRequest, FromRequestParts};
 use futures_util::FutureExt;
 use futures_util::future::{Either, pending, select};
 
@@ -23,63 +19,6 @@ use crate::lease::current;
 
 /// How long a body without `max_hold` continues after its caller has gone. One that hangs would keep its lock forever.
 const LIMIT: Duration = Duration::from_secs(30);
-
-/// Stands for a parameter of type `T`.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Extractor<T: ?Sized>(BodyExtractor<T>);
-
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct BodyExtractor<T: ?Sized>(NoExtractor, PhantomData<T>);
-
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct NoExtractor(Function);
-
-impl<T: ?Sized> Extractor<T> {
-    /// The only value of this type.
-    pub const MAYBE: Self = Self(BodyExtractor(NoExtractor(Function), PhantomData));
-}
-
-// An extractor such as `Path<T>` or `State<T>` dereferences to `T`, which is also a valid state for it. That rules out
-// the ordinary types that axum can extract too, such as `String` and `HeaderMap`.
-impl<T: Deref<Target: Sized> + FromRequestParts<T::Target>> Extractor<T> {
-    /// Returns the kind of function that has this parameter.
-    #[must_use]
-    pub fn __lock_kind(&self) -> Handler {
-        Handler
-    }
-}
-
-#[allow(clippy::unused_self, reason = "only methods are found through `Deref`")]
-impl<T: Deref<Target: Sized> + FromRequest<T::Target>> BodyExtractor<T> {
-    pub fn __lock_kind(&self) -> Handler {
-        Handler
-    }
-}
-
-impl NoExtractor {
-    pub fn __lock_kind(&self) -> Function {
-        self.0
-    }
-}
-
-impl<T: ?Sized> Deref for Extractor<T> {
-    type Target = BodyExtractor<T>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
-
-impl<T: ?Sized> Deref for BodyExtractor<T> {
-    type Target = NoExtractor;
-
-    fn deref(&self) -> &NoExtractor {
-        &self.0
-    }
-}
 
 /// A function without an extractor, whose body is dropped with its caller.
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +67,7 @@ impl Handler {
         error_text: fn(&F::Output) -> Option<String>,
     ) -> HandlerRun<'a, F>
     where
-        F: Future<Output: Send + 'static> + Send + 'static,
+        F: Future<Output: Send + 'static> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
     {
         HandlerRun {
             run: guard.run(body),
@@ -151,7 +90,10 @@ impl<F: Future> Future for Movable<F> {
     }
 }
 
-pub struct HandlerRun<'a, F: Future<Output: Send + 'static> + Send + 'static> {
+pub struct HandlerRun<'a, F>
+where
+    F: Future<Output: Send + 'static> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
+{
     run: Run<'a, Movable<F>>,
     error_text: fn(&F::Output) -> Option<String>,
     /// A nested body ends with the function around it, because it may rely on that function's lock.

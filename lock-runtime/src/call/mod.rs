@@ -11,10 +11,12 @@ mod body;
 mod builder;
 mod database_outage;
 mod error_sources;
+#[cfg(feature = "macros")]
+pub(crate) mod extractor;
 mod failure;
 pub(crate) mod fallback;
 #[cfg(feature = "macros")]
-pub(crate) mod handler;
+mod handler;
 #[cfg(feature = "axum")]
 mod http;
 #[cfg(feature = "remember")]

@@ -99,6 +99,7 @@ impl LockManagerBuilder {
     /// the same nodes.
     pub fn node(mut self, node: impl Into<NodeSpec>) -> Self {
         self.nodes.extend(node.into().split());
+        self.is_from_env = false;
         self
     }
 
@@ -117,6 +118,7 @@ impl LockManagerBuilder {
     #[doc(alias = "namespace")]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = prefix.into();
+        self.is_from_env = false;
         self.is_prefix_from_env = false;
         self.allows_empty_prefix = true;
         self

@@ -62,10 +62,10 @@ impl LeaseInner {
     }
 
     /// Whether this is a job whose body has seen the shutdown, so that even its `Ok` may leave work undone. A job with
-    /// `every` is exempt, because its next run continues that work.
+    /// `every` is exempt, because its next run continues that work, unless another kind of job around it needs that run.
     pub(crate) fn may_have_stopped_early(&self) -> bool {
-        self.run.has_seen_shutdown.load(Ordering::Acquire)
-            && !matches!(self.options.schedule, Some(Schedule::Every(_)))
+        let is_periodic = |job: &Self| matches!(job.options.schedule, Some(Schedule::Every(_)));
+        self.run.has_seen_shutdown.load(Ordering::Acquire) && !self.jobs().all(is_periodic)
     }
 
     /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is

@@ -55,6 +55,26 @@ async fn a_handler_is_recognized_by_the_type_of_any_parameter() {
         shop.write_twice(*id).await
     }
 
+    struct User;
+
+    impl<S: Sync> axum::extract::FromRequestParts<S> for User {
+        type Rejection = ();
+
+        async fn from_request_parts(_: &mut http::request::Parts, _: &S) -> Result<Self, ()> {
+            Ok(Self)
+        }
+    }
+    #[distributed_lock(key = "seat")]
+    async fn custom(shop: Shop, #[allow(unused_variables)] user: User) -> Result<(), LockError> {
+        shop.write_twice(5).await
+    }
+    #[distributed_lock(key = "seat")]
+    async fn optional(shop: Shop, _: Option<Json<u32>>) -> Result<(), LockError> {
+        shop.write_twice(5).await
+    }
+
+    assert_eq!(writes(|shop| custom(shop, User)).await, 2);
+    assert_eq!(writes(|shop| optional(shop, None)).await, 2);
     assert_eq!(writes(|shop| buy(State(shop), Path(5))).await, 2);
     assert_eq!(writes(|shop| aliased(shop, Json(5))).await, 2);
     assert_eq!(writes(|shop| stacked(shop, Path(5))).await, 2);
@@ -126,6 +146,8 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
     async fn same_name(
         web::Json(shop): web::Json<Rc<Shop>>,
         _: http::HeaderMap,
+        _: axum::body::Bytes,
+        _: Option<lock_runtime::IdempotencyKey>,
     ) -> Result<(), LockError> {
         shop.write_twice(5).await
     }
@@ -145,7 +167,7 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
 
     let headers = http::HeaderMap::new();
     assert_eq!(
-        writes(|shop| same_name(web::Json(Rc::new(shop)), headers)).await,
+        writes(|shop| same_name(web::Json(Rc::new(shop)), headers, "".into(), None)).await,
         1
     );
     assert_eq!(writes(async |shop| borrows(&shop, Path(1)).await).await, 1);

@@ -78,6 +78,21 @@ async fn a_cron_or_tick_job_stays_unfinished_however_it_has_seen_the_shutdown() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_periodic_job_that_stops_leaves_the_job_around_it_unfinished() {
+    #[distributed_lock(key = "step", every = "1h", lease = lease, max_hold = "30d")]
+    async fn step() {
+        until_shutdown(lease).await;
+    }
+    #[distributed_lock(key = "nightly", tick = FIRST)]
+    async fn nightly() {
+        step().await;
+    }
+
+    with_shutdown(nightly()).await;
+    assert!(!is_done("nightly").await && !is_done("step").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
     #[distributed_lock(key = "rows", tick = FIRST, lease = lease, database = db, transaction = tx)]
     async fn rows(db: &sqlx::PgPool, stops: Option<&LockManager>) -> Result<(), LockError> {

@@ -16,7 +16,7 @@ async fn ambiguous_cron() {}
 
 #[distributed_lock(key = "order", lease = lease)]
 async fn without_token() -> Result<String, LockError> {
-    Ok(format!("{}", lease.fence()))
+    Ok(format!("{:?}", 0..lease.fence()))
 }
 
 #[distributed_lock(key = "order:#id")]

@@ -12,7 +12,7 @@ async fn swapped(db: impl Database + 'static, user: u64, id: IdempotencyKey) -> 
     Ok(())
 }
 
-#[distributed_lock(idempotency_key = "pay:{user}:id:{{id}}", remember = "1d")]
+#[distributed_lock(idempotency_key = "pay:{user}:id", remember = "1d")]
 async fn no_placeholder(user: u64, id: lock_runtime::IdempotencyKey) -> Result<(), LockError> {
     Ok(())
 }

@@ -62,6 +62,8 @@ fn an_ambiguous_expression_gets_a_spelling_for_each_meaning() {
             r#""0 0 9 ? * SUN,FRI#3,SATL""#,
         ),
         ("0 0 9 * * 0-0", "0 0 9 * * SUN", "others as 0"),
+        ("0 0 9 * * 0-7/2", "0 0 9 * * SUN-SAT/2", "others as 0"),
+        ("/90 * * * *", "0 * * * *", r#"`every = "90m"`"#),
         (
             "0 0 9 */2 * 5",
             "0 0 9 1-31/2 * FRI",

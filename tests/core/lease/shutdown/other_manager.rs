@@ -65,6 +65,17 @@ async fn such_a_shutdown_leaves_an_installed_manager_alone() {
     write_twice(&Cell::new(0)).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_manager_with_its_own_prefix_or_nodes_stops_only_its_own_calls() {
+    set_variables();
+    let builder = || lock_runtime::LockManagerBuilder::from_env().unwrap();
+    for other in [builder().prefix("other:"), builder().nodes("memory()")] {
+        let other = other.build().unwrap();
+        other.shutdown(Duration::ZERO).await;
+        write_twice(&Cell::new(0)).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn only_a_running_function_of_the_implicit_manager_causes_the_warning() {
     let implicit = implicit_manager();

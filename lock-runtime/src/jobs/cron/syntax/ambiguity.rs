@@ -94,7 +94,7 @@ fn long_step(fields: &[String]) -> Option<Ambiguity> {
         };
         let step = fields[index].split(',').find_map(step_of)?;
         let kept = changed(fields, index, |item| match item.split(['-', '/']).next() {
-            Some("*" | "?") if step_of(item).is_some() => first.clone(),
+            Some("*" | "?" | "") if step_of(item).is_some() => first.clone(),
             Some(start) if step_of(item).is_some() => start.to_owned(),
             _ => item.to_owned(),
         });
@@ -147,8 +147,9 @@ fn with_names(item: &str, sunday: usize) -> String {
         let name = number.and_then(|number| WEEKDAYS.split(' ').nth(number));
         name.map_or(day, |name| &name[..3]).to_owned()
     };
-    // `SUN-SUN` is the whole week.
     match days.split_once('-') {
+        // These ranges are the whole week, whereas `SUN-SUN` is one day.
+        Some(("0" | "00", "7" | "07" | "SUN") | ("SUN", "7")) => format!("SUN-SAT{rest}"),
         Some((from, to)) if from == to && name(from) != from => name(from),
         Some((from, to)) => format!("{}-{}{rest}", name(from), name(to)),
         None => name(days) + rest,
@@ -166,8 +167,8 @@ fn stepped_star(fields: &[String]) -> Option<Ambiguity> {
     if !is_ambiguous || !has_stepped_star(day) && !has_stepped_star(weekday) {
         return None;
     }
-    let kept = changed(fields, day, |item| item.replace('*', "1-31"));
-    let kept = changed(&kept, weekday, |item| item.replace('*', "SUN-SAT"));
+    let kept = changed(fields, day, |item| item.replace("*/", "1-31/"));
+    let kept = changed(&kept, weekday, |item| item.replace("*/", "SUN-SAT/"));
     let mut both = kept.clone();
     both[weekday].insert(0, '+');
     Some(Ambiguity {

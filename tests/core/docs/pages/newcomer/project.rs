@@ -110,7 +110,7 @@ impl Project {
         command.envs(
             nodes
                 .into_iter()
-                .flat_map(|nodes| [("LOCK_NODES", nodes), ("LOCK_PREFIX", "locks:")]),
+                .flat_map(|nodes| [("LOCK_NODES", nodes), ("LOCK_ACCEPT", "no-prefix")]),
         );
         command
     }
