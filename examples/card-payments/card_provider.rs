@@ -25,7 +25,7 @@ struct Order {
 
 fn look_up(charges: &VecDeque<(String, u64, u64)>, id: &str) -> Option<Json<Value>> {
     let (_, number, cents) = charges.iter().find(|(known, ..)| known == id)?;
-    Some(Json(json!({"charge": number, "cents": cents})))
+    Some(Json(json!({"charge": number, "cents": cents, "status": "succeeded"})))
 }
 
 async fn charge(
@@ -44,7 +44,7 @@ async fn charge(
         charges.pop_front();
     }
     charges.push_back((id, number, cents));
-    Json(json!({"charge": number, "cents": cents}))
+    Json(json!({"charge": number, "cents": cents, "status": "succeeded"}))
 }
 
 async fn find(

@@ -245,14 +245,17 @@ async fn lock_row(tx: &mut PgConnection, payment: &Payment) -> Result<Row> {
         "ON CONFLICT (id) DO UPDATE SET due = greatest(p.due, now() + least((now() - p.created) / 10, $4)) ",
         "RETURNING cents, outcome, abs(extract(epoch FROM now() - created))::float8",
     ));
-    let upsert = upsert
-        .bind(&payment.id)
-        .bind(payment.customer)
-        .bind(payment.cents);
-    let (cents, outcome, age): (i64, Option<String>, f64) =
+    // A new field must be stored and compared too, or a key that is reused for another order gets the first order's
+    // charge. This pattern has no `..`, so it stops compiling then. `id` is derived from `customer`.
+    let Payment {
+        id,
+        customer,
+        cents,
+    } = payment;
+    let upsert = upsert.bind(id).bind(customer).bind(cents);
+    let (stored_cents, outcome, age): (i64, Option<String>, f64) =
         upsert.bind(BEGIN_WITHIN).fetch_one(tx).await?;
-    // Compare every field of `Payment` here. Otherwise, a key reused for another order gets the first order's charge.
-    ensure!(cents == payment.cents, OtherOrder);
+    ensure!(stored_cents == *cents, OtherOrder);
     Ok(Row {
         outcome: outcome.as_deref().map(serde_json::from_str).transpose()?,
         age: Duration::try_from_secs_f64(age)?,

@@ -95,10 +95,11 @@ async fn outcome(response: Response, payment: &Payment) -> Result<Outcome> {
 
     let charged: Charged = response.json().await?;
     match charged.status.as_deref() {
-        None | Some("succeeded") => {}
+        Some("succeeded") => {}
         Some("failed") => return Ok(Outcome::Declined),
         // Many providers also respond with 200 while a charge is pending, or needs 3-D Secure.
         Some(status) => bail!("the charge has the status {status}"),
+        None => bail!("the provider's response lacks a status"),
     }
 
     let (Some(charge), Some(cents)) = (charged.charge, charged.cents) else {

@@ -154,10 +154,21 @@ impl Output {
         quote_spanned! {self.position()=>
             {
                 let __lock_codec = #codec;
-                #at_output::__private::check_value(#at_output::__private::ValueOf::new(&__lock_codec).__lock_kind());
-                __lock_codec
+                let __lock_stored = #at_output::__private::ValueOf::new(&__lock_codec);
+                #at_output::__private::check_value(__lock_stored.__lock_kind());
+                __lock_stored.__lock_with_variants(__lock_codec)
             }
         }
+    }
+
+    /// Generates a check that the output in `__lock_value` is no nested `Result`.
+    pub(crate) fn check_no_decline(&self, krate: &TokenStream) -> TokenStream {
+        // Behind an alias for the future, the type may not be known yet.
+        if matches!(self.ty, Type::Infer(_)) {
+            return TokenStream::new();
+        }
+        let krate = moved_to(self.start, krate);
+        quote_spanned!(self.position()=> #krate::fallback::check_commits(#krate::fallback::OutputOf::new(__lock_value).__lock_kind());)
     }
 
     /// Generates the `Err` for `__lock_error`.

@@ -72,7 +72,10 @@ pub fn pairs() -> Vec<([&'static str; 2], bool)> {
         if pair.contains(&"transaction") || pair.contains(&"redis = optional") {
             settings.extend(["database", "transaction"]);
         }
-        // Only the attribute requires a limit for a job.
+        // Only the attribute requires these.
+        if pair.contains(&"remember") {
+            settings.push("request");
+        }
         if pair.iter().any(|name| ["cron", "every"].contains(name))
             && !pair.contains(&"extend = false")
         {

@@ -20,14 +20,14 @@ async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "10s", remember = "24h", manager = locks, database = db, transaction = tx,
+#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "10s", remember = "24h", request = (), manager = locks, database = db, transaction = tx,
     crate = runtime)]
 async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64, Error> {
     let insert = sqlx::query_scalar("INSERT INTO ledger VALUES ($1) RETURNING payment");
     Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
 }
 
-#[distributed_lock(key = "result:{name}", ttl = "30s", wait = "10s", remember = "24h", on_cancel = stop, manager = locks, crate = runtime)]
+#[distributed_lock(key = "result:{name}", ttl = "30s", wait = "10s", remember = "24h", request = (), on_cancel = stop, manager = locks, crate = runtime)]
 async fn remembered(locks: &LockManager, name: &str) -> Result<u32, Error> {
     Ok(0)
 }

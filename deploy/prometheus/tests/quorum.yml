@@ -197,7 +197,7 @@ tests:
           - exp_labels: {severity: page, job: payments}
             exp_annotations:
               summary: "payments: 1 processes have no quorum of lock nodes"
-              description: "These processes cannot acquire any lock. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
+              description: "These processes cannot acquire any lock, so payments with a lock key fail too, unless they have redis = optional. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumlost
       # The nodes themselves are healthy.
       - alertname: LockNodesTooFew
@@ -225,7 +225,7 @@ tests:
           - exp_labels: {severity: page, job: payments}
             exp_annotations:
               summary: "payments: 1 processes have no quorum of lock nodes"
-              description: "These processes cannot acquire any lock. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
+              description: "These processes cannot acquire any lock, so payments with a lock key fail too, unless they have redis = optional. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumlost
 
   - name: two of five nodes are gone
@@ -291,12 +291,12 @@ tests:
           - exp_labels: {severity: page, job: cron}
             exp_annotations:
               summary: "cron: 1 processes have no quorum of lock nodes"
-              description: "These processes cannot acquire any lock. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
+              description: "These processes cannot acquire any lock, so payments with a lock key fail too, unless they have redis = optional. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumlost
           - exp_labels: {severity: page, job: payments}
             exp_annotations:
               summary: "payments: 1 processes have no quorum of lock nodes"
-              description: "These processes cannot acquire any lock. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
+              description: "These processes cannot acquire any lock, so payments with a lock key fail too, unless they have redis = optional. For them, at least half of the lock nodes are down, unreachable, recently restarted or rejected as unusable. Run lockctl check, and find out whether all processes are affected."
               runbook_url: https://example.com/deploy/runbook.md#lockquorumlost
 
   - name: one of five nodes is gone, and two nodes or one never have a failure to spare

@@ -57,17 +57,22 @@ pub(super) fn template(value: &Expr) -> Result<SerializedKey> {
     SerializedKey::new(value)
 }
 
-pub(super) fn ignore(value: Expr) -> Result<Vec<Ident>> {
-    let problem = "`ignore` must be a list of parameters, as in `ignore = [now, mailer]`";
+pub(super) fn ignore(value: Expr, options: &mut Options) -> Result<()> {
+    let problem = "`ignore` must be a list of parameters, or of their fields and methods, as in `ignore = [now, self.mailer]`";
     let Expr::Array(list) = value else {
         return Err(Error::new_spanned(value, problem));
     };
-    let name = |item: Expr| {
-        let item = without_group(item).into_token_stream();
-        let name = Ident::parse_any.parse2(item.clone());
-        name.map_err(|_| Error::new_spanned(item, problem))
-    };
-    list.elems.into_iter().map(name).collect()
+    for item in list.elems.into_iter().map(without_group) {
+        if matches!(item, Expr::Field(_) | Expr::MethodCall(_)) {
+            options.ignored_parts.push(item);
+        } else {
+            let name = Ident::parse_any.parse2(item.to_token_stream());
+            options
+                .ignore
+                .push(name.map_err(|_| Error::new_spanned(item, problem))?);
+        }
+    }
+    Ok(())
 }
 
 /// Returns the error for an argument that is unknown, or that `once_per` does not accept.
@@ -150,7 +155,9 @@ pub(super) fn apply_defaults(options: &mut Options, seen: &[Ident], position: Sp
     if !has(seen, "wait") {
         options.wait = Wait::AtMost(Time::Known(DEFAULT_WAIT, position));
     }
-    if !has(seen, "redis") || options.redis_unused.is_some() {
+    // A function without `transaction` may hold a lock key, and only Redis knows that.
+    options.locks_rows = !has(seen, "redis") && (has(seen, "key") || has(seen, "keys"));
+    if !has(seen, "redis") && !options.locks_rows || options.redis_unused.is_some() {
         options.redis_optional = Some(position);
     }
     if !has(seen, "release") {

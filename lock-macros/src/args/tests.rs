@@ -327,7 +327,9 @@ fn every_example_is_valid() {
         match *name {
             "cron" | "every" => text.push("max_hold = LIMIT".into()),
             "zone" | "catch_up" => text.push("cron = SCHEDULE, max_hold = LIMIT".into()),
-            "request" | "on_replay" => text.push("remember = LIFE".into()),
+            "remember" => text.push("request = id".into()),
+            "request" => text.push("remember = LIFE".into()),
+            "on_replay" => text.push("remember = LIFE, request = id".into()),
             "idempotency_key" => {
                 text.push("remember = LIFE, request = id, database = db, transaction = tx".into());
             }

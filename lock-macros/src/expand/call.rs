@@ -138,7 +138,11 @@ impl Call<'_> {
     ) -> TokenStream {
         let mixed = Span::mixed_site();
         let krate = self.krate;
-        let is_success = self.is_success();
+        let mut is_success = self.is_success();
+        if self.options.transaction.is_some() && self.options.once_per.is_none() {
+            let check = self.output.check_no_decline(krate);
+            is_success = quote_spanned!(mixed=> { #check #is_success });
+        }
         if !self.stores_outcome() && !self.options.finishes_on_cancel() {
             return self.run_in_place(outcome, allow, body);
         }

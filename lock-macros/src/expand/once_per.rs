@@ -1,21 +1,21 @@
 //! Checks a function with `once_per`, and derives its request and its `on_cancel` from its parameters.
 
 mod borrows;
-mod places;
-mod pool;
+mod parts;
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, Result};
 
+use super::places::places;
+use super::pool;
 use crate::args::{Args, OnCancel, Options};
 use crate::item::{Form, Function};
 use crate::params::{self, Variable};
 use crate::span::generated_at;
 
 use self::borrows::borrows;
-use self::places::places;
 
 /// Sets `on_cancel = stop` for a body that borrows, which cannot outlive its caller. It can stop at any point, because
 /// its work is one transaction.
@@ -52,7 +52,10 @@ pub(super) fn check(args: &Args, function: &Function) -> Result<()> {
     }
 
     match &*pools(options, &variables) {
-        [variable] => pool::check(args, function, variable),
+        [variable] => {
+            pool::check_queries(options, function, variable)?;
+            parts::check(args, function, variable)
+        }
         _ => Err(Error::new_spanned(
             &options.database,
             "with `once_per`, `database` must mention exactly one parameter or `self`, as in `database = db`, so that the body can be kept from using the pool",

@@ -40,7 +40,7 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
     }
     if let Some(remember) = &options.remember {
         set("remember", remember.span(), time(remember, krate));
-        if let Some(request) = &options.request {
+        if let Some(request) = options.compared_request() {
             set(
                 "request",
                 request.span(),
@@ -50,12 +50,14 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
         if let Some(position) = options.once_per {
             let once = if options.redis_unused.is_some() {
                 quote_spanned!(Span::mixed_site()=> __lock_once.without_redis())
+            } else if options.locks_rows {
+                quote_spanned!(Span::mixed_site()=> __lock_once.with_row_locks())
             } else {
                 quote_spanned!(Span::mixed_site()=> __lock_once)
             };
             set("for_once_per", position, once);
         }
-        if options.transaction.is_some() && options.lease.is_none() {
+        if options.database.is_some() && options.lease.is_none() {
             set("without_lease", remember.span(), TokenStream::new());
         }
         if !options.finishes_on_cancel() {

@@ -33,12 +33,11 @@ impl Service {
         ];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
             .remember(::lock_runtime::__private::Duration::from_millis(31536000000u64))
-            .for_once_per(__lock_once)
+            .for_once_per(__lock_once.with_row_locks())
             .without_lease()
             .template("debit:*:*")
             .wait(::lock_runtime::__private::Duration::from_millis(5000u64))
-            .release_in_background()
-            .redis_is_optional();
+            .release_in_background();
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         use ::lock_runtime::__private::AsDatabase as _;
         let __lock_codec = {
@@ -46,10 +45,9 @@ impl Service {
                 (),
                 Failure,
             > as ::lock_runtime::fallback::Decides>::codec();
-            ::lock_runtime::__private::check_value(
-                ::lock_runtime::__private::ValueOf::new(&__lock_codec).__lock_kind(),
-            );
-            __lock_codec
+            let __lock_stored = ::lock_runtime::__private::ValueOf::new(&__lock_codec);
+            ::lock_runtime::__private::check_value(__lock_stored.__lock_kind());
+            __lock_stored.__lock_with_variants(__lock_codec)
         };
         let (__lock_store, __lock_connection) = match __lock_guard
             .begin(

@@ -39,10 +39,10 @@ impl Acquirer {
     pub(super) fn warn_of_shared_key(&self, options: &LockOptions, key: &LockKey) {
         let (name, unused) = if options.redis_is_unused() {
             match self.queue.function_with_turn(key) {
-                Some(other) if !other.redis_is_optional => (other.name, options.name),
+                Some(other) if !other.locks_rows => (other.name, options.name),
                 _ => return,
             }
-        } else if !options.redis_is_optional() && self.without_redis.is_used.load(Relaxed) {
+        } else if !options.locks_rows() && self.without_redis.is_used.load(Relaxed) {
             match self.without_redis.queue.function_with_turn(key) {
                 Some(other) => (options.name, other.name),
                 None => return,
@@ -67,7 +67,7 @@ impl WaitingCaller<'_> {
     pub(super) fn function(&self) -> Function {
         Function {
             name: self.options.name,
-            redis_is_optional: self.options.redis_is_optional(),
+            locks_rows: self.options.locks_rows(),
         }
     }
 

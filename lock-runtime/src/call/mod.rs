@@ -19,6 +19,7 @@ pub(crate) mod fallback;
 mod handler;
 #[cfg(feature = "axum")]
 mod http;
+pub(crate) mod nested_result;
 #[cfg(feature = "remember")]
 pub(crate) mod once_per;
 pub(crate) mod outcome;

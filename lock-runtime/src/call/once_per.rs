@@ -54,6 +54,13 @@ impl OncePer {
         self.redis = RedisUse::Unused;
         self
     }
+
+    /// Implements the default of `redis` for a payment with a lock key.
+    #[must_use]
+    pub fn with_row_locks(mut self) -> Self {
+        self.redis = RedisUse::WithRowLocks;
+        self
+    }
 }
 
 impl LockRequest<Remember> {

@@ -75,8 +75,8 @@ impl FirstStatements for Claim<'_> {
     /// Claims the rows in a transaction, so that a cancelled claim rolls back.
     ///
     /// If an idempotency record or an invalid tick keeps the body from running, that transaction is left open.
-    /// Otherwise, the body's transaction is open on return. With `redis = optional` or SQLite, the two are the same
-    /// transaction.
+    /// Otherwise, the body's transaction is open on return. If the call keeps its rows locked, as it always does in SQLite,
+    /// the two are the same transaction.
     async fn attempt(
         &self,
         session: &mut impl Session,
@@ -85,7 +85,7 @@ impl FirstStatements for Claim<'_> {
     ) -> Result<Self::Found, DatabaseError> {
         let options = &self.lease.options;
         let dialect = session.dialect();
-        let keeps_rows_locked = options.redis_is_optional() && dialect == Dialect::Postgres;
+        let keeps_rows_locked = options.locks_rows() && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
         sweep(session, options.name, rows.count()).await?;
         let begun = if keeps_rows_locked {

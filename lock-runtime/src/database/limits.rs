@@ -34,7 +34,7 @@ impl<'a> Limits<'a> {
             quorum,
             ttl: options.ttl,
             max_wait: options.database_timeout(),
-            busy_after: options.redis_is_optional().then_some(wait),
+            busy_after: options.locks_rows().then_some(wait),
         }
     }
 

@@ -3,10 +3,10 @@
 //!
 //! | Step | No record | An in-doubt marker | A result |
 //! |---|---|---|---|
-//! | Lookup | The body runs | The body runs, unless the request differs | The call returns the result |
+//! | Lookup | The body runs | The body runs, unless the request differs or it has no lease | The call returns the result |
 //! | Point of no return | Writes a marker and passes, unless Redis has one | Fails, and pins the marker unless the request differs | Fails |
 //! | Withdrawal | | Deletes the call's own marker, unless it is pinned | |
-//! | Success | Writes the result | Writes the result | Keeps the first result |
+//! | Success | Writes the result | Writes the result if this call wrote or pinned a marker, and otherwise fails | Keeps the first result |
 //! | Background write | | Writes the result, if this call wrote or pinned the marker | |
 //!
 //! A *pinned* marker cannot be withdrawn. A point of no return pins the marker that it finds, because the body may go
@@ -47,7 +47,6 @@ pub(crate) struct ResultRow<D> {
     owner: OnceLock<LockOwner>,
     /// The expiry of the in-doubt marker that this call wrote or pinned, which identifies that marker.
     mark_expiry: OnceLock<u128>,
-    has_replaced_mark: AtomicBool,
     is_in_sqlite: AtomicBool,
     /// An in-doubt marker that a function without `database` left in Redis for the same key.
     in_redis: OnceLock<Marks>,
@@ -68,7 +67,6 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             options: lease.options.clone(),
             owner: OnceLock::new(),
             mark_expiry: OnceLock::new(),
-            has_replaced_mark: AtomicBool::new(false),
             is_in_sqlite: AtomicBool::new(false),
             in_redis: OnceLock::new(),
         }
@@ -95,7 +93,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     }
 
     /// Returns the stored result, if any. Fails with `Conflict` if the row has an in-doubt marker for a different
-    /// request.
+    /// request, and with `InDoubt` if the body has no lease through which it could learn of the marker.
     pub(crate) async fn find_result(&self) -> Result<Option<Content>, LockError> {
         let (row, state) = self.lock(self.limits(), Some(self.options.name)).await?;
         let is_in_sqlite = row.dialect() == Dialect::Sqlite;
@@ -108,11 +106,13 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         row.roll_back().await;
         match refusal {
             Some(conflict @ LockError::Conflict { .. }) => Err(conflict),
+            Some(doubt) if self.options.hides_lease => Err(doubt),
             _ => Ok(None),
         }
     }
 
-    /// Stores the result. If another run stored a different result first, keeps and returns that one.
+    /// Stores the result. If another run stored a different result first, keeps and returns that one. Fails with
+    /// `InDoubt` or `Conflict` if the row has a marker of which the body knows nothing.
     pub(crate) async fn store(&self, text: &[u8]) -> Result<Option<Content>, LockError> {
         self.retry(self.limits().step_timeout(), |limits| {
             self.write(limits, text, false)
@@ -168,26 +168,19 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 row.roll_back().await;
                 return Ok(None);
             }
-            state => {
-                let written = row.replace(text, self.options.result_ttl()).await;
-                // A commit that got no response may also have replaced the marker.
-                let may_be_written =
-                    matches!(written, Ok(()) | Err(LockError::CommitUnknown { .. }));
-                if matches!(state, RowState::Mark(_)) && !has_own_mark && may_be_written {
-                    self.has_replaced_mark.store(true, Ordering::Release);
-                }
-                written.map(|()| None)?
+            RowState::Mark(mark) if self.mark_expiry.get().is_none() => {
+                row.roll_back().await;
+                return Err(mark.refusal(&self.options));
+            }
+            _ => {
+                row.replace(text, self.options.result_ttl()).await?;
+                None
             }
         };
         if let Some(marks) = self.in_redis.get() {
             marks.clone().delete().await;
         }
         Ok(first)
-    }
-
-    /// Returns whether this call's result may have replaced an in-doubt marker that its body never saw.
-    pub(crate) fn has_replaced_mark(&self) -> bool {
-        self.has_replaced_mark.load(Ordering::Acquire)
     }
 
     /// Retries `step` after transient errors, until `time` has elapsed or the manager has shut down.

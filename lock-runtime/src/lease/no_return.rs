@@ -50,7 +50,7 @@ impl fmt::Debug for dyn MarkTable {
 
 const AFTER_NOTHING_HAPPENED: &str = "`point_of_no_return` cannot follow `nothing_happened`; return an error, and call the function again";
 
-const IN_TRANSACTION: &str = "`point_of_no_return` cannot write its mark inside a transaction that has `isolation`, can run without Redis, or uses SQLite. \
+const IN_TRANSACTION: &str = "`point_of_no_return` cannot write its mark inside a transaction that has `isolation` or `once_per`, can run without Redis, or uses SQLite. \
     Pass the point first, and then call the function with `transaction`";
 
 impl Lease {

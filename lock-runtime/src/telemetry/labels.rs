@@ -85,10 +85,6 @@ labels! {
         Superseded = "superseded",
         /// This call or an earlier one left the key in doubt, with an in-doubt marker but no result.
         InDoubt = "in_doubt",
-        /// The result overwrote, or may have overwritten, an in-doubt marker that this call had neither written nor
-        /// seen.
-        #[cfg_attr(not(feature = "remember"), allow(dead_code, reason = "it is for results"))]
-        ReplacedMark = "replaced_mark",
     }
 
     /// The outcome of a call with `database`, if it got as far as the database.

@@ -4,7 +4,7 @@ use lock_runtime::{LockError, LockManager, distributed_lock, memory};
 use lock_tests::logs;
 use std::time::Duration;
 
-#[distributed_lock(key = "{user}:{key}", ttl = "1m", remember = "1h", on_cancel = stop)]
+#[distributed_lock(key = "{user}:{key}", ttl = "1m", remember = "1h", request = (), on_cancel = stop)]
 async fn pay(user: &str, key: &str) -> Result<String, LockError> {
     Ok(format!("receipt of {user}"))
 }
@@ -84,7 +84,7 @@ async fn braces_from_the_code_keep_their_values_and_get_one_warning() {
     const KEY: &str = "{a{b}";
     macro_rules! stored {
         ($key:expr, $($name:ident = $value:literal),*) => {{
-            #[distributed_lock(key = $key, ttl = "1m", remember = "1h")]
+            #[distributed_lock(key = $key, ttl = "1m", remember = "1h", request = ())]
             async fn stored($($name: &'static str),*) -> Result<u8, LockError> {
                 Ok(2)
             }
@@ -117,7 +117,7 @@ async fn braces_from_the_code_keep_their_values_and_get_one_warning() {
 async fn arguments_in_common_expressions_cannot_add_braces() {
     macro_rules! refused {
         ($a:ident, $b:ident: $($key:expr),+) => {$({
-            #[distributed_lock(key = $key, ttl = "1m", remember = "1h")]
+            #[distributed_lock(key = $key, ttl = "1m", remember = "1h", request = ())]
             async fn pay($a: &'static str, $b: &'static str) -> Result<(), LockError> {
                 Ok(())
             }

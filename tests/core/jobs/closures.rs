@@ -52,7 +52,7 @@ async fn a_task_that_hangs_does_not_stop_the_jobs() {
 
 #[tokio::test(start_paused = true)]
 async fn attempts_count_inside_a_function_with_remember() {
-    #[distributed_lock(key = "remembered", ttl = "30s", remember = "1h")]
+    #[distributed_lock(key = "remembered", ttl = "30s", remember = "1h", request = ())]
     async fn remembers() -> anyhow::Result<()> {
         finishes(Duration::ZERO).await
     }

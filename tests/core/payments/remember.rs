@@ -36,7 +36,7 @@ impl Shop {
         Ok(self.0.scope(pay(self.1.clone(), Json(cents))).await?.0)
     }
 
-    #[distributed_lock(key = "quote", ttl = "8s", remember = "1h", on_cancel = stop, manager = self.0)]
+    #[distributed_lock(key = "quote", ttl = "8s", remember = "1h", request = (), on_cancel = stop, manager = self.0)]
     async fn quote(&self, text: &str) -> Result<String, LockError> {
         Ok(text.to_owned())
     }

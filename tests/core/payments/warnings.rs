@@ -31,11 +31,11 @@ where
 
 #[tokio::test]
 async fn functions_with_the_same_template_are_named_once() {
-    #[distributed_lock(key = "order:{id}", ttl = "1m", remember = "1h")]
+    #[distributed_lock(key = "order:{id}", ttl = "1m", remember = "1h", request = ())]
     async fn charge(id: u64) -> Result<u64, LockError> {
         Ok(id)
     }
-    #[distributed_lock(key = "order:{order}", ttl = "1m", remember = "1h")]
+    #[distributed_lock(key = "order:{order}", ttl = "1m", remember = "1h", request = ())]
     async fn refund(order: u64) -> Result<u64, LockError> {
         Ok(order)
     }
@@ -60,11 +60,11 @@ async fn functions_with_the_same_template_are_named_once() {
 
 #[tokio::test]
 async fn functions_with_the_same_name_share_their_result_without_a_warning() {
-    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h")]
+    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h", request = ())]
     async fn webhook(id: u64) -> Result<String, LockError> {
         Ok("booked by the webhook".into())
     }
-    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h")]
+    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h", request = ())]
     async fn return_page(id: u64) -> Result<String, LockError> {
         Ok("booked by the page".into())
     }
@@ -89,7 +89,7 @@ async fn requests_with_the_same_key_are_named() {
 }
 
 #[tokio::test]
-async fn a_result_that_changes_on_its_way_back_gets_a_warning() {
+async fn a_result_that_changes_on_its_way_back_is_stored_and_logged() {
     #[derive(Serialize, Deserialize)]
     struct Paid {
         id: u8,
@@ -157,10 +157,10 @@ async fn a_result_that_changes_on_its_way_back_gets_a_warning() {
     check!(vec![Answer::Declined { id: 1, reason: 2 }], 1);
     check!(vec![Answer::Refunded(Refunded { id: 1 })], 1);
     check!(Twins::Refunded { id: 1 }, 1);
-    check!(Some(f64::NAN), 1);
-    check!(Some(None::<u8>), 1);
+    check!(Some(f64::NAN), 0);
+    check!(Some(None::<u8>), 0);
     check!(vec![Some(1), None], 0);
-    check!(vec![Some(None::<u8>)], 1);
+    check!(vec![Some(None::<u8>)], 0);
     check!(vec![Pairs::First(Pair(1, 2))], 0);
     check!(vec![Pairs::Second(OtherPair(1, 2))], 1);
     check!(vec![Renamed::Tuple(1, 2), Renamed::Struct { id: 1 }], 0);
@@ -221,7 +221,8 @@ async fn a_failure_after_a_hang_up_is_logged_with_its_error_and_span() {
         anyhow::Error,
         busy().await,
         "no stock: lock is busy",
-        remember = "1h"
+        remember = "1h",
+        request = ()
     );
     check!(
         String,
@@ -229,7 +230,13 @@ async fn a_failure_after_a_hang_up_is_logged_with_its_error_and_span() {
         "declined",
         on_cancel = finish
     );
-    check!(OnlyDebug, OnlyDebug, "OnlyDebug", remember = "1h");
+    check!(
+        OnlyDebug,
+        OnlyDebug,
+        "OnlyDebug",
+        remember = "1h",
+        request = ()
+    );
     check!(
         Silent,
         Silent,
@@ -280,7 +287,7 @@ async fn a_result_whose_serialization_panics_still_counts_as_a_success() {
         }
     }
 
-    #[distributed_lock(key = "pay", remember = "1h", wait = "1s")]
+    #[distributed_lock(key = "pay", remember = "1h", request = (), wait = "1s")]
     async fn pay() -> Result<Receipt, LockError> {
         Ok(Receipt)
     }

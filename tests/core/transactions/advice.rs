@@ -23,15 +23,15 @@ async fn warns_when_busy<T>(call: impl Future<Output = T>) -> bool {
 
 #[tokio::test]
 async fn a_busy_payment_that_returns_ok_warns() {
-    #[distributed_lock(key = "k", remember = "1h", database = db, transaction = _tx, on_busy = skip)]
+    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = skip)]
     async fn skips(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "k", remember = "1h", database = db, transaction = _tx, on_busy = Ok(0))]
+    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = Ok(0))]
     async fn returns_zero(db: SqlitePool) -> Result<u32, Error> {
         Ok(1)
     }
-    #[distributed_lock(key = "event", remember = "1h", database = db, transaction = _tx)]
+    #[distributed_lock(key = "event", remember = "1h", request = (), database = db, transaction = _tx)]
     #[distributed_lock(key = "k", on_busy = skip)]
     async fn stacked(db: SqlitePool) -> Result<(), Error> {
         Ok(())
@@ -45,7 +45,7 @@ async fn a_busy_payment_that_returns_ok_warns() {
 
 #[tokio::test]
 async fn other_busy_calls_do_not_warn() {
-    #[distributed_lock(key = "k", remember = "1h", database = db, transaction = _tx, on_busy = |busy| Err(busy.into()))]
+    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = |busy| Err(busy.into()))]
     async fn fails(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
@@ -53,7 +53,7 @@ async fn other_busy_calls_do_not_warn() {
     async fn refreshes(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "k", remember = "1h", on_busy = skip)]
+    #[distributed_lock(key = "k", remember = "1h", request = (), on_busy = skip)]
     async fn caches() -> Result<(), Error> {
         Ok(())
     }
@@ -75,7 +75,7 @@ async fn a_transaction_inside_a_job_gets_advice_and_one_inside_remember_a_warnin
         item(db, 1).await?;
         item(db, 2).await
     }
-    #[distributed_lock(key = "request", remember = "1h")]
+    #[distributed_lock(key = "request", remember = "1h", request = ())]
     async fn request(db: SqlitePool) -> Result<(), Error> {
         job(&db).await
     }

@@ -51,7 +51,7 @@ const BEFORE: [(Writer, [&str; 6]); 14] = [
     (Writer::EarlyEnd,        ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::SameTick,        ["unreadable", "unreadable", "unreadable", "unreadable", "done",       "unreadable"]),
     (Writer::LaterTick,       ["unreadable", "unreadable", "unreadable", "unreadable", "ran*",       "unreadable"]),
-    (Writer::Result,          ["replayed",   "unreadable", "ran*",       "conflict",   "unreadable", "unreadable"]),
+    (Writer::Result,          ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::Point,           ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::Withdrawal,      ["replayed",   "unreadable", "in doubt",   "conflict",   "unreadable", "unreadable"]),
     (Writer::Sweep,           ["ran",        "ran",        "ran",        "ran",        "ran",        "ran"]),
@@ -70,7 +70,7 @@ const DURING: [(Writer, [&str; 6]); 10] = [
     (Writer::EarlyEnd,        ["lost",     "lost", "lost",     "lost",     "lost",       "lost"]),
     (Writer::SameTick,        ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
     (Writer::LaterTick,       ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
-    (Writer::Result,          ["replayed", "ran",  "ran*",     "ran*",     "ran",        "ran"]),
+    (Writer::Result,          ["replayed", "ran",  "in doubt", "conflict", "ran",        "ran"]),
     (Writer::Point,           ["busy",     "busy", "in doubt", "conflict", "unreadable", "unreadable"]),
     (Writer::Withdrawal,      ["ran",      "ran",  "ran",      "ran",      "unreadable", "unreadable"]),
 ];

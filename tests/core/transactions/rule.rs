@@ -292,7 +292,7 @@ async fn a_due_time_commits_once_under_repeat() {
 
 #[tokio::test]
 async fn a_commit_ends_the_doubt_and_a_rollback_leaves_it() {
-    #[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", lease = lease, database = db, transaction = tx)]
+    #[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", request = (), lease = lease, database = db, transaction = tx)]
     async fn charge(db: PgPool, key: u32, can_book: bool) -> Result<i64, Error> {
         lease.point_of_no_return().await?;
         let booked = book(tx, "account", "").await?;

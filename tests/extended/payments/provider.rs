@@ -178,7 +178,10 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
             let found = |number| {
                 http(
                     "200 OK",
-                    &format!(r#"{{"charge":{number},"cents":{}}}"#, ledger.cents[id]),
+                    &format!(
+                        r#"{{"charge":{number},"cents":{},"status":"succeeded"}}"#,
+                        ledger.cents[id]
+                    ),
                 )
             };
             answer = charges
@@ -195,7 +198,7 @@ async fn serve(mut stream: TcpStream, ledger: watch::Sender<Ledger>) -> io::Resu
         let cents = ledger.cents.get(id).unwrap_or(&0);
         answer = http(
             status,
-            &answer.replace('}', &format!(r#","cents":{cents}}}"#)),
+            &answer.replace('}', &format!(r#","cents":{cents},"status":"succeeded"}}"#)),
         );
         answer = ledger
             .instead

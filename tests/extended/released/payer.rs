@@ -1,4 +1,4 @@
-//! A replica of this version with the `debits` of `program.rs`. Usage: `payer default|unused DATABASE_URL TTL_SECONDS`.
+//! A replica of this version with the `debits` of `program.rs`. Usage: `payer default|optional|unused DATABASE_URL TTL_SECONDS`.
 
 use lock_runtime::distributed_lock;
 use std::time::Duration;
@@ -31,6 +31,7 @@ macro_rules! debit {
 }
 
 debit!(default,);
+debit!(optional, redis = optional);
 debit!(unused, redis = unused);
 
 #[tokio::main(flavor = "current_thread")]
@@ -47,6 +48,7 @@ async fn main() -> anyhow::Result<()> {
         let (account, id) = (account.parse()?, id.parse()?);
         let paid = match &*arguments[1] {
             "unused" => unused(&bank, account, &id).await,
+            "optional" => optional(&bank, account, &id).await,
             _ => default(&bank, account, &id).await,
         };
         match paid {

@@ -50,7 +50,7 @@ mod together {
                 balances: BTreeSet::new(),
                 last_id: 0,
             };
-            for kind in ["release", "default", "unused", "unused"] {
+            for kind in ["release", "optional", "unused", "unused", "default"] {
                 bank.replicas.push(bank.replica(kind, 4));
             }
             bank
@@ -117,7 +117,11 @@ mod together {
         let mut bank = Bank::start().await;
         for round in 0..9 {
             match round {
-                3 => bank.fleet.servers()[0].kill(),
+                3 => {
+                    bank.fleet.servers()[0].kill();
+                    let mut default = bank.replicas.pop().unwrap();
+                    assert_eq!(call(&mut default, 7, bank.last_id + 1).await, None);
+                }
                 6 => {
                     let mut victim = bank.replica("unused", 4);
                     let _gate = bank.halfway(&mut victim, 7).await;

@@ -149,7 +149,7 @@ async fn a_cleared_result_is_replaced_once() {
 
 #[tokio::test]
 async fn a_mark_puts_its_key_in_doubt() {
-    #[distributed_lock(key = "pay", ttl = "60s", remember = "24h", lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "60s", remember = "24h", request = (), lease = lease)]
     async fn charge() -> Result<(), LockError> {
         lease.point_of_no_return().await
     }

@@ -239,9 +239,9 @@ async fn a_connection_that_is_slow_to_open_is_not_interrupted() {
 
 /// Some bodies take all other connections. That would never end if a waiting call had one.
 #[distributed_lock(key = "account", ttl = "30s", wait = forever, database = db, transaction = tx)]
-async fn use_the_rest(db: &PgPool, call: u32) -> Result<(), Error> {
+async fn use_the_rest(db: &PgPool, same: &PgPool, call: u32) -> Result<(), Error> {
     if call.is_multiple_of(100) {
-        try_join_all((0..9).map(|_| db.acquire())).await?;
+        try_join_all((0..9).map(|_| same.acquire())).await?;
         book(tx, "account", "").await?;
     }
     Ok(())
@@ -253,7 +253,7 @@ mod heavy {
     #[tokio::test]
     async fn five_thousand_callers_of_one_key_use_one_connection() {
         let ((postgres, db), locks) = (start().await, alone());
-        let calls = (0..5000).map(|call| locks.scope(use_the_rest(&db, call)));
+        let calls = (0..5000).map(|call| locks.scope(use_the_rest(&db, &db, call)));
         try_join_all(calls).await.unwrap();
         let seen = postgres.query("SELECT count(DISTINCT rows_before) FROM ledger");
         assert_eq!(seen, "50");

@@ -31,7 +31,7 @@ macro_rules! shapes {
                 async fn $name($db: $type) -> Result<i64, Error> {
                     book(tx, "account", "").await
                 }
-                #[distributed_lock(key = stringify!($name), ttl = "30s", remember = "1h", on_cancel = stop, database = $database)]
+                #[distributed_lock(key = stringify!($name), ttl = "30s", remember = "1h", request = (), on_cancel = stop, database = $database)]
                 async fn remembered($db: $type, value: u8) -> Result<u8, Error> {
                     Ok(value)
                 }

@@ -44,7 +44,7 @@ include!(concat!(env!("OUT_DIR"), "/pairs.rs"));
 
 /// The future of a function with `remember` is `Sync` if its body is.
 pub fn shared_future() -> impl Future + Send + Sync {
-    #[distributed_lock(key = "order", ttl = "8s", remember = "24h")]
+    #[distributed_lock(key = "order", ttl = "8s", remember = "24h", request = ())]
     async fn pay() -> Result<u64, LockError> {
         Ok(0)
     }

@@ -8,6 +8,7 @@ pub mod errors;
 pub mod locked_table;
 pub mod once_per;
 pub mod rule;
+mod safe_defaults;
 pub mod standby;
 
 use crate::Postgres;

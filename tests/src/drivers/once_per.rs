@@ -28,7 +28,7 @@ async fn take<D: Driver>(tx: &mut Connection<D>, cents: u32) -> Debit {
     Ok(Ok(number))
 }
 
-#[distributed_lock(key = "account:{customer}", once_per = "debit:{customer}:{id}", ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(key = "account:{customer}", once_per = "debit:{customer}:{id}", redis = optional, ttl = "30s", database = db, transaction = tx)]
 async fn debit<D: Driver>(
     db: Arc<D::Pool>,
     customer: i64,
@@ -106,7 +106,7 @@ impl<D: Driver> Bank<D> {
 }
 
 /// Runs a statement in a transaction of its own, and returns its first column.
-async fn query(db: &impl Database, sql: &'static str) -> String {
+pub(super) async fn query(db: &impl Database, sql: &'static str) -> String {
     let mut session = db.connect().await.expect("it connects");
     session.begin("BEGIN").await.expect("it begins");
     let value = session.query(sql, &[]).await.expect(sql);
@@ -118,7 +118,7 @@ async fn dialect(db: &impl Database) -> Dialect {
     db.connect().await.expect("it connects").dialect()
 }
 
-async fn balance(db: &impl Database) -> String {
+pub(super) async fn balance(db: &impl Database) -> String {
     let read = match dialect(db).await {
         Dialect::Sqlite => "SELECT CAST(cents AS BLOB) FROM account",
         _ => "SELECT convert_to(cents::text, 'UTF8') FROM account",
@@ -209,6 +209,7 @@ pub async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
         });
         locks.scope(cases).await.expect("no call fails");
     }
+    Box::pin(super::safe_defaults::check_all::<D>(db)).await;
 }
 
 /// Runs the cases of `once_per` on PostgreSQL.
@@ -224,7 +225,7 @@ struct Till<'a, D: Driver> {
 }
 
 impl<D: Driver> Till<'_, D> {
-    #[distributed_lock(key = "account", once_per = "sale:{id}", ttl = "30s", wait = "30s", database = self.db, transaction = tx)]
+    #[distributed_lock(key = "account", once_per = "sale:{id}", ttl = "30s", wait = "30s", ignore = [self.price], database = self.db, transaction = tx)]
     async fn sell(&self, id: &str) -> Result<u64, LockError> {
         let sold = take::<D>(tx, self.price).await?;
         Ok(sold.expect("the price is below the limit"))

@@ -11,7 +11,7 @@ use syn::{
     TypeParamBound,
 };
 
-use super::places::places;
+use crate::expand::places::places;
 use crate::groups::is_punct;
 use crate::item::{Form, Function};
 use crate::key::Keys;

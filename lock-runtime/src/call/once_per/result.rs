@@ -7,7 +7,7 @@ use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
-use crate::call::outcome::codec::{Codec, Form};
+use crate::call::outcome::codec::{Codec, Form, is_same_variant};
 
 /// The return type of a function with `once_per`.
 #[diagnostic::on_unimplemented(
@@ -166,6 +166,18 @@ impl<T> ValueOf<Option<T>> {
     }
 }
 
+impl<T, D> ValueOf<Result<T, D>> {
+    /// Makes the codec compare the variants inside the `Result`, which generic code cannot reach.
+    #[must_use]
+    pub fn __lock_with_variants<W>(&self, codec: Codec<W, Result<T, D>>) -> Codec<W, Result<T, D>> {
+        codec.comparing(|one, other| match (one, other) {
+            (Ok(one), Ok(other)) => is_same_variant(one, other),
+            (Err(one), Err(other)) => is_same_variant(one, other),
+            _ => false,
+        })
+    }
+}
+
 impl<T> Deref for ValueOf<T> {
     type Target = OtherValue;
 
@@ -174,10 +186,14 @@ impl<T> Deref for ValueOf<T> {
     }
 }
 
+#[allow(clippy::unused_self, reason = "only methods are found through `Deref`")]
 impl OtherValue {
-    #[allow(clippy::unused_self, reason = "only methods are found through `Deref`")]
     pub fn __lock_kind(&self) -> Self {
         Self
+    }
+
+    pub fn __lock_with_variants<C>(&self, codec: C) -> C {
+        codec
     }
 }
 

@@ -14,7 +14,7 @@ use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::options::Storage;
-use crate::telemetry::{CALL_LINES, ResultOutcome, log, log_or_print};
+use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print};
 
 /// The `Outcome` for a call with `database` but no `transaction`. It owns a handle to the pool.
 #[derive(Debug)]
@@ -69,24 +69,13 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
     const COMMITS: bool = true;
 
     /// Writes the result to the table. The body's work cannot be undone, so a failed write is logged and counted but
-    /// does not fail the call.
+    /// does not fail the call. Only another call's in-doubt marker does, because the result could contradict that call.
     async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         log_missing_value(lease, json.as_ref());
         let json = json.unwrap_or_else(|| Err("it has no value".into()));
         let name = lease.options.name;
         let text = receipt::result(&lease.options, &json);
         let stored = self.0.store(&text).await;
-        if self.0.has_replaced_mark() {
-            lease.metrics.result(ResultOutcome::ReplacedMark);
-            if let Some(left_out) = CALL_LINES.may_log(name, "replaced mark") {
-                log!(
-                    warn,
-                    name,
-                    left_out,
-                    "a result has replaced the in-doubt marker of an earlier call, although its function has not reached its point of no return"
-                );
-            }
-        }
         let (outcome, success, reason) = match stored {
             Ok(None) if json.is_ok() => (ResultOutcome::Fresh, Success::Committed, None),
             Ok(None) => (ResultOutcome::WithoutValue, Success::Committed, None),
@@ -94,6 +83,10 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 let reason = "another run has stored its result first".to_owned();
                 let success = Success::Superseded(first);
                 (ResultOutcome::Superseded, success, Some(reason))
+            }
+            Err(refusal @ (LockError::InDoubt { .. } | LockError::Conflict { .. })) => {
+                lease.report_doubt("an earlier call has passed its point of no return, and this one has returned Ok before its own");
+                return Err(refusal);
             }
             Err(error) => {
                 lease.quorum.counters.results_unconfirmed.add();

@@ -72,7 +72,7 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                 Claimed::Open(open, rows) => {
                     lease.start_max_hold();
                     let is_in_sqlite = open.dialect() == Dialect::Sqlite;
-                    if is_in_sqlite || lease.options.redis_is_optional() || self.1.is_some() {
+                    if is_in_sqlite || lease.options.locks_rows() || self.1.is_some() {
                         lease.exclude_marks(is_in_sqlite);
                     }
                     let (sender, session) = oneshot::channel();

@@ -161,15 +161,14 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
 
 fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
     let options = &lease.options;
-    options.redis_is_optional() && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
+    options.locks_rows() && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
 }
 
 fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
     if may_be_idle_timeout(lease, &error) {
-        let is_unused = lease.options.redis_is_unused();
-        let redis = if is_unused { "unused" } else { "optional" };
         error.message = format!(
-            "{error} (with `redis = {redis}`, the function must not pause for longer than its ttl of {:?} between two statements)",
+            "{error} (the function must not pause for longer than its ttl of {:?} between two statements on its transaction, \
+             which also happens if a helper queries the pool and waits for that transaction's rows or for a connection)",
             lease.options.ttl
         );
     }

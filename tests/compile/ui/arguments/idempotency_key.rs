@@ -5,37 +5,37 @@ async fn no_remember(id: u64, db: ()) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(remember = "1h")]
+#[distributed_lock(remember = "1h", request = ())]
 async fn no_key(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = id, remember = "1h")]
+#[distributed_lock(idempotency_key = id, remember = "1h", request = ())]
 async fn raw_key(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "{id}:pay", remember = "1h")]
+#[distributed_lock(idempotency_key = "{id}:pay", remember = "1h", request = ())]
 async fn no_literal_start(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:id", remember = "1h")]
+#[distributed_lock(idempotency_key = "pay:id", remember = "1h", request = ())]
 async fn constant(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "", remember = "1h")]
+#[distributed_lock(idempotency_key = "", remember = "1h", request = ())]
 async fn empty(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:{id + 1}", remember = "1h")]
+#[distributed_lock(idempotency_key = "pay:{id + 1}", remember = "1h", request = ())]
 async fn expression(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", idempotency_key = "pay:{id}", remember = "1h")]
+#[distributed_lock(idempotency_key = "pay:{id}", idempotency_key = "pay:{id}", remember = "1h", request = ())]
 async fn twice(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
@@ -60,17 +60,17 @@ async fn no_request(id: u64, db: ()) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", every = "1h", max_hold = "30d")]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = (), every = "1h", max_hold = "30d")]
 async fn job(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", permits = 2)]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = (), permits = 2)]
 async fn semaphore(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(idempotencyKey = "pay:{id}", remember = "1h")]
+#[distributed_lock(idempotencyKey = "pay:{id}", remember = "1h", request = ())]
 async fn camel_case(id: u64) -> Result<u64, LockError> {
     Ok(id)
 }

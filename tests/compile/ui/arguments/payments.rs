@@ -9,7 +9,7 @@ impl Shop {
     }
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = ())]
 async fn borrows(_text: &str, _fine: &'static str) -> Result<(), LockError> {
     Ok(())
 }
@@ -24,12 +24,12 @@ async fn several_keys() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", every = "5m", max_hold = "30d")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = (), every = "5m", max_hold = "30d")]
 async fn job() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "400d")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "400d", request = ())]
 async fn too_long() -> Result<(), LockError> {
     Ok(())
 }
@@ -44,12 +44,12 @@ async fn template(_cents: u64) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = ())]
 async fn not_serializable() -> Result<Shop, LockError> {
     Ok(Shop)
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = ())]
 async fn hidden_type() -> Result<impl Sized, LockError> {
     Ok(Shop)
 }

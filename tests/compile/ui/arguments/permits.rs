@@ -26,7 +26,7 @@ async fn with_fenced() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", permits = 3, remember = "1h")]
+#[distributed_lock(key = "k", ttl = "8s", permits = 3, remember = "1h", request = ())]
 async fn with_remember() -> Result<(), LockError> {
     Ok(())
 }

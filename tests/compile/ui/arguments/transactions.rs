@@ -23,7 +23,7 @@ async fn without_remember() -> Result<(), LockError> {
     lease.point_of_no_return().await
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", on_cancel = stop, lease = lease)]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = (), on_cancel = stop, lease = lease)]
 async fn stops() -> Result<(), LockError> {
     lease.point_of_no_return().await
 }

@@ -15,7 +15,7 @@ async fn period(db: ()) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", lease = _lease, database = db, transaction = tx, redis = optional)]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = (), lease = _lease, database = db, transaction = tx, redis = optional)]
 async fn point(db: ()) -> Result<(), LockError> {
     _lease.point_of_no_return().await
 }
@@ -25,12 +25,12 @@ async fn no_request(db: ()) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", database = db)]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = (), database = db)]
 async fn no_pool(db: String) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "k", remember = "1h", database = db, transaction = tx, redis = unused)]
+#[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = tx, redis = unused)]
 async fn unused_without_once_per(db: ()) -> Result<(), LockError> {
     Ok(())
 }

@@ -19,8 +19,8 @@ pub async fn permits_above_and_lock_below(db: &impl Database) -> Result<(), Lock
 }
 
 #[distributed_lock(key = "pay", ttl = "8s", database = db, transaction = tx)]
-pub async fn uses_the_pool(db: &impl Database) -> Result<(), LockError> {
-    drop(db.connect().await);
+pub async fn uses_another_pool(db: &impl Database, other: &impl Database) -> Result<(), LockError> {
+    drop(other.connect().await);
     Ok(())
 }
 

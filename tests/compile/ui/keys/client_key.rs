@@ -12,12 +12,12 @@ async fn swapped(db: impl Database + 'static, user: u64, id: IdempotencyKey) -> 
     Ok(())
 }
 
-#[distributed_lock(idempotency_key = "pay:{user}:id", remember = "1d")]
+#[distributed_lock(idempotency_key = "pay:{user}:id", remember = "1d", request = ())]
 async fn no_placeholder(user: u64, id: lock_runtime::IdempotencyKey) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "pay", remember = "1d", on_cancel = stop)]
+#[distributed_lock(key = "pay", remember = "1d", request = (), on_cancel = stop)]
 async fn reference(_: &IdempotencyKey) -> Result<(), LockError> {
     Ok(())
 }
@@ -28,7 +28,7 @@ struct User {
 
 #[async_trait::async_trait]
 trait Shop {
-    #[distributed_lock(idempotency_key = "pay:{user.id}", remember = "1d")]
+    #[distributed_lock(idempotency_key = "pay:{user.id}", remember = "1d", request = ())]
     async fn field_of_that_name(user: User, id: IdempotencyKey) -> Result<(), LockError> {
         Ok(())
     }

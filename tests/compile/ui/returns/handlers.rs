@@ -15,12 +15,12 @@ async fn without_on_error(db: &impl Database) -> StatusCode {
     StatusCode
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h")]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = ())]
 async fn alias() -> Reply<u32> {
     Ok(Json(1))
 }
 
-#[distributed_lock(key = "k", ttl = "8s", remember = "1h", database = db)]
+#[distributed_lock(key = "k", ttl = "8s", remember = "1h", request = (), database = db)]
 async fn shared<D: Database + SharedDatabase + Send + 'static>(db: D) -> Result<u32, LockError> {
     Ok(1)
 }

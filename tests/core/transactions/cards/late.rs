@@ -132,32 +132,38 @@ async fn a_result_that_is_still_unstored_after_a_shutdown_is_logged() {
 }
 
 #[tokio::test]
-async fn a_success_without_a_point_of_no_return_warns_that_it_has_replaced_a_mark() {
-    logs::capture();
-    let (_postgres, db) = start().await;
-    for (key, asks, warnings) in [("resolved", true, 0), ("sold out", false, 1)] {
-        let lock = || request(&alone(), key, 500).database(&db);
-        lock()
-            .run(|lease| charge(lease, Provider::LosesAnswer))
-            .await
-            .unwrap()
-            .unwrap_err();
-        let retry = lock().run(move |lease| async move {
-            Ok::<_, ()>(asks && lease.point_of_no_return().await.is_err())
-        });
-        assert!(retry.await.unwrap().unwrap().is_fresh);
-        assert_eq!(
-            logs::captured()
-                .matches("has replaced the in-doubt marker")
-                .count(),
-            warnings
-        );
+async fn only_a_body_that_was_told_of_a_marker_replaces_it() {
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db)]
+    async fn without_lease(db: PgPool, runs: Arc<AtomicU32>) -> Result<bool, Error> {
+        runs.fetch_add(1, SeqCst);
+        Ok(true)
     }
+
+    let (postgres, db) = start().await;
+    let lock = || request(&alone(), "pay", 500).database(&db);
+    let first = lock().run(|lease| charge(lease, Provider::LosesAnswer));
+    first.await.unwrap().unwrap_err();
+    let retry = |asks: bool| {
+        lock().run(move |lease| async move {
+            Ok::<_, ()>(asks && lease.point_of_no_return().await.is_err())
+        })
+    };
+
+    let runs = Arc::new(AtomicU32::new(0));
+    let blind = alone().scope(without_lease(db.clone(), runs.clone())).await;
+    for error in [lock_error(blind), retry(false).await.unwrap_err()] {
+        assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    }
+    assert_eq!(runs.load(SeqCst), 0);
+    assert!(postgres.query(RECEIPT).starts_with("1 mark"));
+
+    assert!(retry(true).await.unwrap().unwrap().is_fresh);
+    assert!(alone().scope(without_lease(db, runs)).await.unwrap());
 }
 
 #[tokio::test]
 async fn on_replay_applies_to_a_result_that_a_rival_stored_first() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", database = db, on_replay = |n| n + 100)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, on_replay = |n| n + 100)]
     async fn overtaken(db: PgPool) -> Result<u32, Error> {
         let rival = tokio::spawn(pay(db.clone(), 500, Provider::Charges(7)));
         rival.await.unwrap()?;

@@ -107,7 +107,7 @@ async fn of_many_calls_without_a_shared_lock_one_passes() {
 
 #[tokio::test]
 async fn redis_stores_nothing_and_an_inner_transaction_keeps_its_claim() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "30d", database = db, lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "30d", request = (), database = db, lease = lease)]
     async fn pay(db: PgPool) -> Result<i64, Error> {
         book_around(&db, lease).await
     }
@@ -294,11 +294,18 @@ async fn taking_a_mark_back_waits_for_the_standby_even_if_the_mark_is_gone() {
     let (mut primary, db) = start().await;
     let mut standby = primary.synchronous_standby();
     let lock = request(&alone(), "pay", 500).database(&db);
+    let (stopped, has_stopped) = tokio::sync::oneshot::channel();
     let mut call = std::pin::pin!(lock.run(|lease| async move {
         lease.point_of_no_return().await?;
         standby.stop();
+        stopped.send(()).unwrap();
         lease.nothing_happened().await
     }));
+    // The marker's own commit waits for the standby too.
+    tokio::select! {
+        ended = &mut call => panic!("it has not waited: {ended:?}"),
+        stopped = has_stopped => stopped.unwrap(),
+    }
     for attempt in ["the first try", "the second try"] {
         tokio::select! {
             ended = &mut call => panic!("{attempt} has not waited: {ended:?}"),

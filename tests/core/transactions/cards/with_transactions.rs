@@ -3,7 +3,7 @@
 use super::*;
 
 #[distributed_lock(key = "account", database = db, transaction = tx, isolation = serializable)]
-#[distributed_lock(key = "pay:serializable", remember = "1h", database = db, lease = lease)]
+#[distributed_lock(key = "pay:serializable", remember = "1h", request = (), database = db, lease = lease)]
 async fn serializable(db: PgPool) -> Result<i64, Error> {
     let before = book(tx, "account", "").await?;
     lease.point_of_no_return().await?;
@@ -11,14 +11,14 @@ async fn serializable(db: PgPool) -> Result<i64, Error> {
 }
 
 #[distributed_lock(key = "account", database = db, transaction = tx, redis = optional)]
-#[distributed_lock(key = "pay:optional", remember = "1h", database = db, lease = lease)]
+#[distributed_lock(key = "pay:optional", remember = "1h", request = (), database = db, lease = lease)]
 async fn optional(db: PgPool) -> Result<i64, Error> {
     lease.point_of_no_return().await?;
     book(tx, "account", "").await
 }
 
 #[distributed_lock(key = "account", database = db, transaction = tx)]
-#[distributed_lock(key = "pay", remember = "1h", database = db, lease = lease)]
+#[distributed_lock(key = "pay", remember = "1h", request = (), database = db, lease = lease)]
 async fn by_default(db: PgPool) -> Result<i64, Error> {
     let before = book(tx, "account", "").await?;
     lease.point_of_no_return().await?;
@@ -90,7 +90,7 @@ async fn a_transaction_commits_over_a_new_mark() {
 #[tokio::test]
 async fn a_point_passes_inside_a_transaction_of_another_kind_of_database() {
     #[distributed_lock(key = "account", database = ledger, transaction = _tx)]
-    #[distributed_lock(key = "pay", remember = "1h", database = markers, lease = lease)]
+    #[distributed_lock(key = "pay", remember = "1h", request = (), database = markers, lease = lease)]
     async fn pay(markers: PgPool, ledger: sqlx::SqlitePool) -> Result<(), Error> {
         Ok(lease.point_of_no_return().await?)
     }

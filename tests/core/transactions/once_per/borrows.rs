@@ -57,7 +57,7 @@ const ORDER: Order<'_> = Order { cents: 1, note: "" };
 /// Whether a function with this further parameter finishes. Its type stays tokens, as in a user's source.
 macro_rules! finishes_with {
     ($value:expr => $($ty:tt)+) => {{
-        #[distributed_lock(once_per = "pay:{id}", ignore = [other], ttl = "30s", database = shop.db, transaction = _tx)]
+        #[distributed_lock(once_per = "pay:{id}", ignore = [other, shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
         async fn pay(shop: Shop, id: u8, other: $($ty)+) -> Done {
             shop.gate.pass().await
         }
@@ -89,24 +89,24 @@ async fn static_references_and_the_arguments_of_callbacks_are_no_borrows() {
 
 #[tokio::test]
 async fn a_borrow_counts_only_if_it_reaches_the_body() {
-    #[distributed_lock(once_per = "pay:{id}", key = name, ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], key = name, ttl = "30s", database = shop.db, transaction = _tx)]
     async fn in_the_key(shop: Shop, id: u8, name: Cow<'_, str>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{cents}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn skipped(shop: Shop, Order { cents, .. }: Order<'_>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{cents}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn bound(shop: Shop, Order { cents, note }: Order<'_>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{order.cents}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{order.cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     #[expect(clippy::manual_async_fn, reason = "this shape is under test")]
     fn not_captured(shop: Shop, order: Order<'_>) -> impl Future<Output = Done> {
         async move { shop.gate.pass().await }
     }
-    #[distributed_lock(once_per = "pay:{order.cents}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{order.cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     #[expect(clippy::manual_async_fn, reason = "this shape is under test")]
     fn captured(shop: Shop, order: Order<'_>) -> impl Future<Output = Done> {
         async move {
@@ -124,11 +124,11 @@ async fn a_borrow_counts_only_if_it_reaches_the_body() {
 
 #[tokio::test]
 async fn a_borrow_that_is_copied_or_compiled_out_does_not_count() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn copied(shop: Shop, (&id, cents): (&u8, u8)) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn compiled_out(shop: Shop, id: u8, #[cfg(not(test))] note: Option<&str>) -> Done {
         shop.gate.pass().await
     }
@@ -149,27 +149,27 @@ trait Service {
 
 #[async_trait::async_trait]
 impl Service for Shop {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn by_reference(&self, id: u8) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_note(self: Arc<Self>, id: u8, note: Option<&str>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_placeholder(self: Arc<Self>, id: u8, _: Option<&str>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{cents}", ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_pattern(self: Arc<Self>, Order { cents, .. }: Order<'_>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn owned(self: Arc<Self>, id: impl Serialize + Send + 'static) -> Done {
         self.gate.pass().await
     }

@@ -3,7 +3,9 @@
 mod advice;
 mod borrows;
 mod large;
+mod lock_key;
 mod ordinary;
+mod renamed;
 mod results;
 mod shapes;
 mod without_redis;

@@ -129,7 +129,7 @@ async fn a_newtype_around_a_result_declines() {
 }
 
 #[tokio::test]
-async fn a_refusal_commits_if_its_deserializer_does_not_ask_for_the_result_first() {
+async fn a_success_commits_if_its_deserializer_does_not_ask_for_the_result_first() {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     struct Reply(#[serde(deserialize_with = "through_value")] Result<u8, u8>);
 
@@ -137,7 +137,7 @@ async fn a_refusal_commits_if_its_deserializer_does_not_ask_for_the_result_first
         serde_json::from_value(Value::deserialize(data)?).map_err(serde::de::Error::custom)
     }
 
-    assert_outcome(Reply(Err(2)), 1, r#"{"Ok":{"Err":2}}"#).await;
+    assert_outcome(Reply(Ok(2)), 1, r#"{"Ok":{"Ok":2}}"#).await;
 }
 
 #[tokio::test]
@@ -198,16 +198,20 @@ async fn a_decline_is_unreadable_or_misread_after_its_newtype_is_added_or_remove
 }
 
 #[tokio::test]
-async fn without_once_per_a_nested_err_commits() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", database = db, transaction = tx)]
-    async fn pay(db: SqlitePool) -> Result<Result<(), u8>, Error> {
+async fn without_once_per_a_wrapped_err_commits_in_the_form_of_a_nested_one() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(transparent)]
+    struct Committed(Result<(), u8>);
+
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, transaction = tx)]
+    async fn pay(db: SqlitePool) -> Result<Committed, Error> {
         write(tx).await?;
-        Ok(Err(2))
+        Ok(Committed(Err(2)))
     }
 
     let db = ledger().await;
     for _attempt in 0..2 {
-        assert_eq!(alone().scope(pay(db.clone())).await.unwrap(), Err(2));
+        assert_eq!(alone().scope(pay(db.clone())).await.unwrap().0, Err(2));
     }
     assert_eq!(outcome(&db).await, (1, r#"{"Err":2}"#.to_owned()));
 }

@@ -295,7 +295,7 @@ async fn a_long_pause_and_an_early_end_have_errors_that_do_not_name_another_valu
     logs::capture();
     let (_postgres, db) = start().await;
     let error = lock_error(alone().scope(pauses(&db, 1)).await).to_string();
-    let hint = "with `redis = unused`, the function must not pause";
+    let hint = "a helper queries the pool";
     assert!(error.contains(hint), "{error}");
 
     let error = lock_error(alone().scope(commits(&db, 2)).await);

@@ -44,7 +44,7 @@ fn exec(line: &str, rendered: &Rendered, nodes: &[Node]) -> String {
     run_with_input(Command::new("sh").args(["-c", filter]), &output)
 }
 
-#[distributed_lock(key = "checkout:7:a1", ttl = "30s", wait = "20s", remember = "1h")]
+#[distributed_lock(key = "checkout:7:a1", ttl = "30s", wait = "20s", remember = "1h", request = ())]
 async fn checkout(receipt: u32) -> Result<u32, LockError> {
     Ok(receipt)
 }

@@ -46,6 +46,7 @@ async fn a_declined_retry_is_closed_once_its_lookup_reports_a_failure() {
     for (lookup, status) in [
         (r#"{"status":"pending"}"#, 500),
         (r#"{"status":"succeeded"}"#, 500),
+        (r#"{"charge":1,"cents":500}"#, 500),
         (r#"{"status":"failed"}"#, 402),
     ] {
         backend.provider.answer_lookups_with(lookup);

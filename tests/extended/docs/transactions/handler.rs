@@ -57,12 +57,11 @@ impl Service {
 }
 
 #[tokio::test]
-async fn each_outcome_has_its_status_even_without_redis() {
+async fn each_outcome_has_its_status() {
     let (fleet, (mut postgres, _db)) = (Fleet::start(1), account_with_100_cents().await);
     let service = Service::start(&fleet, &postgres).await;
     assert_eq!(service.final_status(KEY, 60).await, 200);
 
-    fleet.servers()[0].kill();
     let quoted = format!("{KEY:?}");
     for (key, cents, status) in [
         (KEY, 60, 200),
@@ -85,6 +84,15 @@ async fn each_outcome_has_its_status_even_without_redis() {
 
     postgres.stop();
     assert_eq!(answer(service.send(KEY, 60).await).await.status, 503);
+}
+
+#[tokio::test]
+async fn it_responds_with_503_while_redis_is_down() {
+    let (fleet, (postgres, _db)) = (Fleet::start(1), account_with_100_cents().await);
+    let service = Service::start(&fleet, &postgres).await;
+    fleet.servers()[0].kill();
+    assert_eq!(answer(service.send(KEY, 60).await).await.status, 503);
+    assert_eq!(postgres.query(BALANCE), "100");
 }
 
 #[tokio::test]

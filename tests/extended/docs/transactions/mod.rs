@@ -148,7 +148,7 @@ mod debits {
         let replica = |locks: LockManager| {
             join_all((0..5).map(|key| until_decided(locks.clone(), db.clone(), key)))
         };
-        let (first, second) = tokio::join!(replica(alone()), replica(LockManager::unavailable()));
+        let (first, second) = tokio::join!(replica(alone()), replica(alone()));
         assert_eq!(first, second);
         assert_eq!(first.iter().filter(|paid| **paid).count(), 3);
         assert_eq!(postgres.query(BALANCE), "10");

@@ -211,24 +211,19 @@ async fn calls_that_are_stopped_halfway_commit_nothing_and_a_retry_commits_once(
 }
 
 #[tokio::test]
-async fn two_replicas_commit_once_while_redis_is_down() {
+async fn only_the_webhook_commits_while_redis_is_down() {
     let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
     let (one, other) = (fleet.manager(), fleet.manager());
     fleet.servers()[0].kill();
-    let (calls, gate) = halfway(&one, &postgres, &db).await;
-    // The duplicates wait for the rows of the first calls, and give up.
-    let errors = ended(call_each(&other, &db)).await;
-    let busy = errors
-        .iter()
-        .filter(|it| it.downcast_ref().is_some_and(LockError::is_busy));
-    assert_eq!(busy.count(), 3, "{errors:?}");
-    gate.rollback().await.unwrap();
-    let errors = ended(calls).await;
-    assert!(errors.is_empty(), "{errors:?}");
-    retry(&other, &postgres, &db).await;
+    let (first, second) = tokio::join!(ended(call_each(&one, &db)), ended(call_each(&other, &db)));
+    let is_outage =
+        |it: &&anyhow::Error| matches!(it.downcast_ref(), Some(LockError::NoQuorum { .. }));
+    assert_eq!(first.iter().chain(&second).filter(is_outage).count(), 4);
+    assert_eq!(postgres.query(BOOKS), "0|5|{100,100,100}");
+    retry(&alone(), &postgres, &db).await;
 }
 
-/// The enclosing lock stays valid, because its `ttl` is long.
+/// The enclosing lock outlasts the outage, because its `ttl` is long.
 mod inside_another_feature_while_redis_goes_down {
     use super::*;
     use futures_util::future::BoxFuture;
@@ -257,11 +252,13 @@ mod inside_another_feature_while_redis_goes_down {
             let (fleet, (postgres, db)) = (Fleet::start(1), shop().await);
             let locks = fleet.patient_manager().await;
             let work: Work = Box::pin(async move {
-                fleet.servers()[0].kill();
                 for _ in 0..2 {
                     pay::call(db.clone()).await?;
-                    webhook::call(db.clone()).await?;
                     transfer::call(db.clone()).await?;
+                }
+                fleet.servers()[0].kill();
+                for _ in 0..2 {
+                    webhook::call(db.clone()).await?;
                 }
                 Ok(())
             });

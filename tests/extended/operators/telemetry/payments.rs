@@ -23,7 +23,6 @@ pub(super) async fn cause_every_outcome() {
     results().await;
     without_redis().await;
     redis_unused().await;
-    replaced_mark().await;
     let in_doubt = request(&LockManager::in_memory(), "k")
         .remember(HOUR)
         .run(|lease| async move {
@@ -52,30 +51,6 @@ pub(super) async fn cause_every_outcome() {
         let _ = go.send(());
         counted("lock_cancellations_total", outcome).await;
     }
-}
-
-async fn replaced_mark() {
-    let pool = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
-    let db = pool.connect("sqlite::memory:").await.unwrap();
-    lock_runtime::transaction::create_table(&db).await.unwrap();
-    for passes in [true, false] {
-        let lock = request(&LockManager::in_memory(), "k")
-            .name("sold out")
-            .remember(HOUR);
-        let ended = lock.database(&db).run(move |lease| async move {
-            if passes {
-                Err(lease.point_of_no_return().await)
-            } else {
-                Ok(())
-            }
-        });
-        assert_eq!(ended.await.unwrap().is_err(), passes);
-    }
-    let labels = [("name", "sold out"), ("outcome", "replaced_mark")];
-    eventually(DEADLINE, "it is counted", || {
-        counter("lock_results_total", &labels) == Some(1)
-    })
-    .await;
 }
 
 async fn results() {

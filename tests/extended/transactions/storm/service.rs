@@ -21,13 +21,13 @@ async fn book(tx: &mut PgConnection, account: i32, payment: i32) -> Result<i64, 
     Ok(insert.bind(payment).bind(before).fetch_one(tx).await?)
 }
 
-#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", database = db, transaction = tx)]
+#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", request = (), database = db, transaction = tx)]
 #[distributed_lock(key = "account:{account}", ttl = "1s", wait = "2s")]
 async fn pay(db: PgPool, account: i32, payment: i32) -> Result<i64, Error> {
     book(tx, account, payment).await
 }
 
-#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", database = unprepared(&db), transaction = tx)]
+#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", request = (), database = unprepared(&db), transaction = tx)]
 #[distributed_lock(key = "account:{account}", ttl = "1s", wait = "2s")]
 async fn pay_behind_pooler(db: PgPool, account: i32, payment: i32) -> Result<i64, Error> {
     book(tx, account, payment).await

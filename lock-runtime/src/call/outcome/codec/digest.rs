@@ -1,4 +1,4 @@
-//! Hashes a value through its `Serialize` implementation. Unlike JSON, the hash reflects type names and every `Some`.
+//! Hashes a value through its `Serialize` implementation. Unlike JSON, the hash reflects type names.
 //!
 //! The hashes of a collection's elements are summed, so the iteration order of a set or map does not matter.
 
@@ -14,14 +14,21 @@ use serde::ser::{
 type Result<T = u64> = std::result::Result<T, Error>;
 
 pub(super) fn digest(value: &(impl Serialize + ?Sized)) -> Result {
-    value.serialize(Digest)
+    value.serialize(Digest(&mut false))
+}
+
+/// Whether the value serializes as the `Err` of an enum named `Result`, directly or through newtypes.
+pub(super) fn is_err(value: &impl Serialize) -> bool {
+    let mut is_err = false;
+    value.serialize(Digest(&mut is_err)).is_ok() && is_err
 }
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
-struct Digest;
+/// The flag is for [`is_err`].
+struct Digest<'a>(&'a mut bool);
 
 /// Accumulates the digest of a compound value, such as a struct, sequence or map.
 struct Sum {
@@ -52,7 +59,7 @@ macro_rules! simple_values {
     )+};
 }
 
-impl Serializer for Digest {
+impl Serializer for Digest<'_> {
     type Ok = u64;
     type Error = Error;
     type SerializeSeq = Sum;
@@ -87,6 +94,11 @@ impl Serializer for Digest {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        // JSON cannot tell `Some(None)` from `None`. The short buffer stops any longer value at once.
+        let mut start = [0; 4];
+        if serde_json::to_writer(&mut start[..], value).is_ok() && start == *b"null" {
+            return self.serialize_none();
+        }
         self.serialize_newtype_struct("Some", value)
     }
 
@@ -95,7 +107,7 @@ impl Serializer for Digest {
         name: &'static str,
         value: &T,
     ) -> Result {
-        Ok(hash((name, digest(value)?)))
+        Ok(hash((name, value.serialize(self)?)))
     }
 
     fn serialize_unit_variant(self, name: &'static str, index: u32, _: &'static str) -> Result {
@@ -106,9 +118,10 @@ impl Serializer for Digest {
         self,
         name: &'static str,
         index: u32,
-        _: &'static str,
+        variant: &'static str,
         value: &T,
     ) -> Result {
+        *self.0 = (name, variant) == ("Result", "Err");
         Ok(hash((name, index, digest(value)?)))
     }
 

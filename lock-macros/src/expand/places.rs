@@ -23,7 +23,20 @@ const SAME_VALUE: [&str; 10] = [
 pub(super) struct Place {
     pub(super) variable: Ident,
     /// The names of the fields and methods after the variable.
-    fields: Vec<String>,
+    fields: Vec<Member>,
+}
+
+/// A field or a method. A method is listed in `ignore` with or without parentheses, so only names are compared.
+#[derive(Clone)]
+struct Member {
+    name: String,
+    is_method: bool,
+}
+
+impl PartialEq for Member {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
 }
 
 impl Place {
@@ -32,8 +45,21 @@ impl Place {
         self.variable.unraw() == name.unraw() || name == "self" && self.variable == "__self"
     }
 
-    pub(super) fn is_whole_variable(&self) -> bool {
-        self.fields.is_empty()
+    pub(super) fn has_method(&self) -> bool {
+        self.fields.iter().any(|field| field.is_method)
+    }
+
+    /// Returns the shortest start of this place that contains none of the `others`, as far as its length allows.
+    pub(super) fn apart_from(&self, others: &[Self]) -> Self {
+        let shared = |other: &Self| {
+            let pairs = self.fields.iter().zip(&other.fields);
+            pairs.take_while(|(own, other)| own == other).count()
+        };
+        let length = others.iter().map(shared).max().unwrap_or(0) + 1;
+        Self {
+            variable: self.variable.clone(),
+            fields: self.fields.iter().take(length).cloned().collect(),
+        }
     }
 
     /// Whether this is `other` or a part of it, if both have the same variable.
@@ -43,8 +69,18 @@ impl Place {
 
     /// Returns the place as the user has written it, given the name of its parameter.
     pub(super) fn text(&self, name: &Ident) -> String {
-        [&[name.to_string()], &*self.fields].concat().join(".")
+        self.fields.iter().fold(name.to_string(), |text, field| {
+            let call = if field.is_method { "()" } else { "" };
+            [&text, ".", &field.name, call].concat()
+        })
     }
+}
+
+/// Returns the mentions of one variable.
+pub(super) fn places_in(tokens: TokenStream, variable: &Ident) -> Vec<Place> {
+    let mut all = places(tokens);
+    all.retain(|place| place.is_in(variable));
+    all
 }
 
 /// Returns a place for each identifier that can be a variable, in order.
@@ -66,7 +102,7 @@ pub(super) fn places(tokens: TokenStream) -> Vec<Place> {
 }
 
 /// Follows the fields and method calls at the start of `rest`. It skips arguments and indices.
-fn fields(mut rest: &[TokenTree]) -> Vec<String> {
+fn fields(mut rest: &[TokenTree]) -> Vec<Member> {
     let mut fields = Vec::new();
     loop {
         rest = match rest {
@@ -75,7 +111,10 @@ fn fields(mut rest: &[TokenTree]) -> Vec<String> {
                 let is_call = after.first().and_then(delimiter) == Some(Delimiter::Parenthesis);
                 if !(name == "await" || is_call && SAME_VALUE.contains(&&*name)) {
                     // The two fields in `self.0.1` are one token.
-                    fields.extend(name.split('.').map(str::to_owned));
+                    fields.extend(name.split('.').map(|name| Member {
+                        name: name.to_owned(),
+                        is_method: is_call,
+                    }));
                 }
                 after
             }

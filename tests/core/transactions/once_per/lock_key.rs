@@ -1,0 +1,54 @@
+//! A payment with a lock key needs its Redis lock, and still excludes a payment that runs without Redis.
+
+use super::*;
+use lock_tests::Fleet;
+
+#[distributed_lock(key = "account", once_per = "keyed debit:{id}", ttl = "8s", wait = "0s", database = db, transaction = tx)]
+async fn debit(db: &PgPool, id: &str) -> Result<i64, Error> {
+    let before = book(tx, "account", id).await?;
+    sqlx::raw_sql("SELECT pg_advisory_xact_lock(1)")
+        .execute(tx)
+        .await?;
+    Ok(before)
+}
+
+async fn close_gate(db: &PgPool) -> sqlx::PgTransaction<'static> {
+    let mut gate = db.begin().await.unwrap();
+    let close = sqlx::raw_sql("SELECT pg_advisory_xact_lock(1)");
+    close.execute(&mut *gate).await.unwrap();
+    gate
+}
+
+#[tokio::test]
+async fn it_rolls_back_if_it_loses_its_redis_lock() {
+    let ((postgres, db), fleet) = (start().await, Fleet::start(1));
+    let (locks, gate) = (fleet.patient_manager().await, close_gate(&db).await);
+    let outage = async {
+        until(&postgres, WAITING, "1").await;
+        fleet.servers()[0].kill();
+    };
+    let error = lock_error(tokio::join!(locks.scope(debit(&db, "a")), outage).0);
+    assert!(
+        error.to_string().contains("was lost") && !error.to_string().contains("max_hold"),
+        "{error}"
+    );
+    gate.rollback().await.unwrap();
+    assert_eq!(rows(&postgres), "0");
+}
+
+#[tokio::test]
+async fn it_keeps_its_rows_locked() {
+    let (postgres, db) = start().await;
+    let gate = close_gate(&db).await;
+    let rival = async {
+        until(&postgres, WAITING, "1").await;
+        assert!(lock_error(alone().scope(debit(&db, "b")).await).is_busy());
+        gate.rollback().await.unwrap();
+    };
+    assert_eq!(
+        tokio::join!(alone().scope(debit(&db, "a")), rival)
+            .0
+            .unwrap(),
+        0
+    );
+}

@@ -1,0 +1,67 @@
+//! A retry gets `Unreadable` if its type would lose a stored value, but not after a compatible change.
+
+use super::*;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Returns whether a retry with the type `T` can read the stored JSON.
+async fn replays<T: Serialize + DeserializeOwned + Send + 'static>(stored: Value) -> bool {
+    let locks = alone();
+    let lock = || locks.lock("k").remember(HOUR);
+    let first = lock().run(|_| async { Ok::<_, ()>(stored) });
+    first.await.unwrap().unwrap();
+    match lock().run(|_| async { Err::<T, _>(()) }).await {
+        Ok(retry) => retry.is_ok(),
+        Err(LockError::Unreadable { .. }) => false,
+        Err(other) => panic!("{other}"),
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Receipt {
+    #[serde(alias = "coupon")]
+    voucher: Option<String>,
+    #[serde(default)]
+    items: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Tagged {
+    Paid { voucher: Option<String> },
+}
+
+#[derive(Serialize, Deserialize, PartialEq, Eq, Hash)]
+enum Item {
+    #[serde(alias = "Old")]
+    Book {
+        id: u8,
+        note: Option<u8>,
+    },
+    Pen(u8),
+}
+
+#[tokio::test]
+async fn a_renamed_field_or_a_removed_newtype_is_unreadable() {
+    assert!(!replays::<Receipt>(json!({"code": "A", "items": []})).await);
+    assert!(!replays::<Vec<Receipt>>(json!([{"voucher": "A", "lines": [1]}])).await);
+    assert!(!replays::<Tagged>(json!({"type": "Paid", "code": "A"})).await);
+    assert!(!replays::<Result<Receipt, String>>(json!({"Ok": {"Err": "low"}})).await);
+}
+
+#[tokio::test]
+async fn a_field_that_is_added_removed_or_aliased_still_replays() {
+    for stored in [
+        json!({"voucher": "A"}),
+        json!({"voucher": "A", "items": [], "tip": 1}),
+        json!({"coupon": "A"}),
+        json!({"coupon": "A", "items": [], "tip": 1}),
+        json!({"code": null, "items": []}),
+    ] {
+        assert!(replays::<Receipt>(stored.clone()).await, "{stored}");
+    }
+    assert!(replays::<Item>(json!({"Old": {"id": 1}})).await);
+    let items = (0..20).flat_map(|id| [Item::Book { id, note: None }, Item::Pen(id)]);
+    assert!(replays::<std::collections::HashSet<Item>>(json!(items.collect::<Vec<_>>())).await);
+}
