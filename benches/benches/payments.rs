@@ -131,19 +131,19 @@ async fn background(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
-#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", name = "pay", wait = "1m", manager = shop.locks, database = shop.db,
     transaction = tx)]
 async fn once_per(shop: &Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
-#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", name = "pay", wait = "1m", manager = shop.locks, database = shop.db,
     transaction = tx, redis = unused)]
 async fn unused(shop: &Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
-#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", wait = "1m", manager = shop.locks, database = shop.db,
+#[distributed_lock(key = "account:{account}", once_per = "pay:{id}", name = "pay", wait = "1m", manager = shop.locks, database = shop.db,
     transaction = tx)]
 async fn with_decline(shop: Shop, account: i64, id: i64) -> Result<Result<i64, ()>, Error> {
     debit(tx, READ, account, id).await.map(Ok)

@@ -23,7 +23,7 @@ async fn long_form(shop: Shop, id: i64) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "account:{id}", once_per = "pay:{id}", redis = optional, database = shop.db, transaction = tx, manager = shop.locks)]
+#[distributed_lock(key = "account:{id}", once_per = "pay:{id}", name = "pay", redis = optional, database = shop.db, transaction = tx, manager = shop.locks)]
 async fn once_per(shop: Shop, id: i64) -> Result<(), Error> {
     sqlx::query(WORK).execute(tx).await?;
     Ok(())

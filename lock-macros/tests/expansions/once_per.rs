@@ -37,7 +37,22 @@ impl Service {
             .without_lease()
             .template("debit:*:*")
             .wait(::lock_runtime::__private::Duration::from_millis(5000u64))
-            .release_in_background();
+            .release_in_background()
+            .registered({
+                const __LOCK_FUNCTION: ::lock_runtime::__private::Registered = ::lock_runtime::__private::Registered::new(
+                        ::lock_runtime::__private::concat!(
+                            ::lock_runtime::__private::module_path!(), "::", "debit"
+                        ),
+                        "debit:*:*",
+                        ::lock_runtime::__private::concat!(
+                            ::lock_runtime::__private::file!(), ":",
+                            ::lock_runtime::__private::line!()
+                        ),
+                    )
+                    .once_per();
+                ::lock_runtime::__private::submit!(__LOCK_FUNCTION);
+                &__LOCK_FUNCTION
+            });
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         use ::lock_runtime::__private::AsDatabase as _;
         let __lock_codec = {

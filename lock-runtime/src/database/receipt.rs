@@ -90,6 +90,11 @@ pub(crate) fn is_written(options: &LockOptions) -> bool {
     tick(options).is_some() || options.remember.is_some()
 }
 
+/// Returns how long this call's idempotency record is kept.
+pub(super) fn ttl(options: &LockOptions) -> Duration {
+    tick(options).map_or(options.result_ttl(), |(_, ttl)| ttl)
+}
+
 /// Returns the encoded idempotency record for a call, and its TTL. The record is empty if the call writes none, which
 /// leaves the row's existing record unchanged.
 pub(super) fn encode(

@@ -82,6 +82,8 @@ pub(super) struct ReceiptStatements {
     pub(super) write: String,
     pub(super) read: String,
     pub(super) list: String,
+    pub(super) list_keys: String,
+    pub(super) keep_outline: String,
 }
 
 static POSTGRES_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
@@ -91,6 +93,8 @@ static POSTGRES_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
         write: expand(include_str!("sql/postgres/write_record.sql"), &includes),
         read: expand(include_str!("sql/postgres/read_record.sql"), &includes),
         list: expand(include_str!("sql/postgres/list_records.sql"), &includes),
+        list_keys: expand(include_str!("sql/postgres/list_keys.sql"), &includes),
+        keep_outline: expand(include_str!("sql/postgres/keep_outline.sql"), &includes),
     }
 });
 
@@ -101,6 +105,8 @@ static SQLITE_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
         write: expand(include_str!("sql/sqlite/write_record.sql"), &includes),
         read: expand(include_str!("sql/sqlite/read_record.sql"), &includes),
         list: expand(include_str!("sql/sqlite/list_records.sql"), &includes),
+        list_keys: expand(include_str!("sql/sqlite/list_keys.sql"), &includes),
+        keep_outline: expand(include_str!("sql/sqlite/keep_outline.sql"), &includes),
     }
 });
 

@@ -46,6 +46,21 @@ pub enum ConfigError {
         is_from_env: bool,
     },
 
+    /// Two functions in this program have the same `once_per` template, apart from the names of its placeholders.
+    #[error(
+        "{} and {} share the `once_per` template `{outline}`, so one would return the other's result without running; \
+         give the new function its own template. Deployed functions must keep their templates, or a retry pays twice. \
+         If both are deployed, or they do the same work, give both the same `name`",
+        functions[0], functions[1]
+    )]
+    #[non_exhaustive]
+    SharedTemplate {
+        /// The name and location of each function.
+        functions: [String; 2],
+        /// The template, with `*` for each placeholder.
+        outline: &'static str,
+    },
+
     /// A setting is out of range.
     #[error("{0}")]
     OutOfRange(String),

@@ -13,6 +13,7 @@ mod idempotency_key;
 mod once_per;
 mod optional;
 mod outage;
+mod outlines;
 mod records;
 mod rule;
 mod runtime_end;

@@ -142,22 +142,25 @@ async fn the_lock_and_the_rows_share_one_wait() {
 /// `LockHoldNearTtl` reads the ratio. Only with `redis = unused` is there no lock that could expire.
 #[tokio::test]
 async fn the_hold_ratio_is_recorded_unless_redis_is_unused() {
-    macro_rules! pay {
-        ($db:expr, $redis:ident, $name:literal) => {{
-            #[distributed_lock(once_per = "pay:{id}", ttl = "30s", redis = $redis, name = $name, database = db, transaction = _tx)]
-            async fn pay(db: &sqlx::SqlitePool, id: &str) -> Result<(), Error> {
-                Ok(())
-            }
-            pay($db, $name)
-        }};
+    #[distributed_lock(once_per = "ratio required:{id}", name = "required", ttl = "30s", redis = required, database = db, transaction = _tx)]
+    async fn required(db: &sqlx::SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+    #[distributed_lock(once_per = "ratio optional:{id}", name = "optional", ttl = "30s", redis = optional, database = db, transaction = _tx)]
+    async fn optional(db: &sqlx::SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+    #[distributed_lock(once_per = "ratio unused:{id}", name = "unused", ttl = "30s", redis = unused, database = db, transaction = _tx)]
+    async fn unused(db: &sqlx::SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
     }
 
     lock_tests::require_own_process();
     let metrics = PrometheusBuilder::new().install_recorder().unwrap();
     let (db, locks) = (sqlite().await, alone());
-    locks.scope(pay!(&db, required, "required")).await.unwrap();
-    locks.scope(pay!(&db, optional, "optional")).await.unwrap();
-    locks.scope(pay!(&db, unused, "unused")).await.unwrap();
+    locks.scope(required(&db, 1)).await.unwrap();
+    locks.scope(optional(&db, 1)).await.unwrap();
+    locks.scope(unused(&db, 1)).await.unwrap();
     locks.shutdown(DEADLINE).await;
     lock_runtime::__private::flush_logs(DEADLINE);
 

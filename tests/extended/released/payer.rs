@@ -14,6 +14,7 @@ macro_rules! debit {
         #[distributed_lock(
             key = "account:{account}",
             once_per = "debit:{account}:{id}",
+            name = "debit",
             ttl = bank.ttl,
             database = bank.pool,
             transaction = tx,

@@ -7,7 +7,7 @@ use lock_tests::{DEADLINE, eventually};
 
 macro_rules! payment {
     ($name:ident, $redis:ident) => {
-        #[distributed_lock(once_per = "pay:{id}", ttl = "30s", redis = $redis, database = unprepared(db), transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", redis = $redis, database = unprepared(db), transaction = tx)]
         async fn $name(db: &PgPool, id: u8) -> Result<(), Error> {
             let update = sqlx::query("UPDATE ledger SET payment = 'paid'");
             update.persistent(false).execute(tx).await?;

@@ -1,6 +1,7 @@
 //! Transactions with each driver and pool, and combined with other features.
 
 mod abandoned;
+mod copied;
 mod drivers;
 mod enclosing;
 mod errors;

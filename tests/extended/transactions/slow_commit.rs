@@ -17,7 +17,7 @@ async fn import(db: &PgPool, last_statement: &str) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(once_per = "pay:{id}", ttl = "10s", max_hold = "2m", database = db, transaction = tx)]
+#[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "10s", max_hold = "2m", database = db, transaction = tx)]
 async fn pay(db: &PgPool, id: u8, last_statement: &str) -> Result<Result<(), ()>, Error> {
     book(tx, "account", "").await?;
     sqlx::query(last_statement).execute(tx).await?;

@@ -4,6 +4,7 @@
 //! Each test starts its own server. Each call has its own in-memory manager, so only the claims table provides mutual
 //! exclusion.
 
+mod edited_keys;
 pub mod errors;
 pub mod locked_table;
 pub mod once_per;

@@ -28,7 +28,7 @@ async fn take<D: Driver>(tx: &mut Connection<D>, cents: u32) -> Debit {
     Ok(Ok(number))
 }
 
-#[distributed_lock(key = "account:{customer}", once_per = "debit:{customer}:{id}", redis = optional, ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(key = "account:{customer}", once_per = "take:{customer}:{id}", name = "take", redis = optional, ttl = "30s", database = db, transaction = tx)]
 async fn debit<D: Driver>(
     db: Arc<D::Pool>,
     customer: i64,
@@ -39,7 +39,7 @@ async fn debit<D: Driver>(
 }
 
 /// The next version of `debit`, with a renamed, an optional and an ignored parameter.
-#[distributed_lock(once_per = "debit:{customer}:{id}", ignore = [now], ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(once_per = "take:{customer}:{id}", name = "take", ignore = [now], ttl = "30s", database = db, transaction = tx)]
 async fn with_tip<D: Driver>(
     now: Instant,
     customer: i64,
@@ -60,7 +60,7 @@ impl fmt::Display for Customer {
     }
 }
 
-#[distributed_lock(once_per = "debit:{customer}:{id}", ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(once_per = "take:{customer}:{id}", name = "take", ttl = "30s", database = db, transaction = tx)]
 async fn with_newtype<D: Driver>(
     db: Arc<D::Pool>,
     customer: Customer,
@@ -97,7 +97,7 @@ struct Bank<D: Driver> {
 }
 
 impl<D: Driver> Bank<D> {
-    #[distributed_lock(once_per = "event:{id}", ttl = "30s", database = self.db, transaction = tx)]
+    #[distributed_lock(once_per = "credit:{id}", ttl = "30s", database = self.db, transaction = tx)]
     async fn credit(self: Arc<Self>, id: String) -> Result<(), LockError> {
         let credit = "UPDATE account SET cents = cents + 1000".to_owned();
         D::execute(tx, credit).await.expect("it is credited");
@@ -114,7 +114,7 @@ pub(super) async fn query(db: &impl Database, sql: &'static str) -> String {
     String::from_utf8(value.unwrap_or_default()).expect("it is text")
 }
 
-async fn dialect(db: &impl Database) -> Dialect {
+pub(super) async fn dialect(db: &impl Database) -> Dialect {
     db.connect().await.expect("it connects").dialect()
 }
 
@@ -210,6 +210,7 @@ pub async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
         locks.scope(cases).await.expect("no call fails");
     }
     Box::pin(super::safe_defaults::check_all::<D>(db)).await;
+    Box::pin(super::edited_keys::check_all::<D>(db)).await;
 }
 
 /// Runs the cases of `once_per` on PostgreSQL.

@@ -4,7 +4,7 @@ use super::*;
 use lock_tests::logs;
 use std::time::SystemTime;
 
-#[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = _tx)]
+#[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = _tx)]
 async fn pay<K, T>(db: SqlitePool, id: K, order: T) -> Result<(), Error>
 where
     K: Serialize + Send + 'static,

@@ -57,7 +57,7 @@ const ORDER: Order<'_> = Order { cents: 1, note: "" };
 /// Whether a function with this further parameter finishes. Its type stays tokens, as in a user's source.
 macro_rules! finishes_with {
     ($value:expr => $($ty:tt)+) => {{
-        #[distributed_lock(once_per = "pay:{id}", ignore = [other, shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [other, shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
         async fn pay(shop: Shop, id: u8, other: $($ty)+) -> Done {
             shop.gate.pass().await
         }
@@ -89,24 +89,24 @@ async fn static_references_and_the_arguments_of_callbacks_are_no_borrows() {
 
 #[tokio::test]
 async fn a_borrow_counts_only_if_it_reaches_the_body() {
-    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], key = name, ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [shop.gate], key = name, ttl = "30s", database = shop.db, transaction = _tx)]
     async fn in_the_key(shop: Shop, id: u8, name: Cow<'_, str>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn skipped(shop: Shop, Order { cents, .. }: Order<'_>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn bound(shop: Shop, Order { cents, note }: Order<'_>) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{order.cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{order.cents}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     #[expect(clippy::manual_async_fn, reason = "this shape is under test")]
     fn not_captured(shop: Shop, order: Order<'_>) -> impl Future<Output = Done> {
         async move { shop.gate.pass().await }
     }
-    #[distributed_lock(once_per = "pay:{order.cents}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{order.cents}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     #[expect(clippy::manual_async_fn, reason = "this shape is under test")]
     fn captured(shop: Shop, order: Order<'_>) -> impl Future<Output = Done> {
         async move {
@@ -124,11 +124,11 @@ async fn a_borrow_counts_only_if_it_reaches_the_body() {
 
 #[tokio::test]
 async fn a_borrow_that_is_copied_or_compiled_out_does_not_count() {
-    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn copied(shop: Shop, (&id, cents): (&u8, u8)) -> Done {
         shop.gate.pass().await
     }
-    #[distributed_lock(once_per = "pay:{id}", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [shop.gate], ttl = "30s", database = shop.db, transaction = _tx)]
     async fn compiled_out(shop: Shop, id: u8, #[cfg(not(test))] note: Option<&str>) -> Done {
         shop.gate.pass().await
     }
@@ -149,32 +149,32 @@ trait Service {
 
 #[async_trait::async_trait]
 impl Service for Shop {
-    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn by_reference(&self, id: u8) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_note(self: Arc<Self>, id: u8, note: Option<&str>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_placeholder(self: Arc<Self>, id: u8, _: Option<&str>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{cents}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{cents}", name = "pay", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn with_pattern(self: Arc<Self>, Order { cents, .. }: Order<'_>) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.gate], ttl = "30s", database = self.db, transaction = _tx)]
     async fn owned(self: Arc<Self>, id: impl Serialize + Send + 'static) -> Done {
         self.gate.pass().await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [gate], ttl = "30s", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [gate], ttl = "30s", database = db, transaction = _tx)]
     async fn with_pool_in_pattern(Shop { db, gate }: Shop, id: u8) -> Done {
         gate.pass().await
     }
@@ -192,7 +192,7 @@ async fn the_lifetime_that_async_trait_adds_is_no_borrow() {
 
 #[tokio::test]
 async fn a_disconnect_does_not_stop_a_commit_that_has_begun() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &PgPool, id: u8) -> Result<i64, Error> {
         book(tx, "account", "payment").await
     }
@@ -213,7 +213,7 @@ async fn a_disconnect_does_not_stop_a_commit_that_has_begun() {
 /// `docs/operations/rollouts.md` allows this change.
 #[tokio::test]
 async fn a_retry_gets_its_result_after_the_pool_has_moved_into_self() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = _tx)]
     async fn pay(db: SqlitePool, id: u8, cents: u32) -> Result<String, Error> {
         Ok("function".into())
     }
@@ -221,7 +221,7 @@ async fn a_retry_gets_its_result_after_the_pool_has_moved_into_self() {
     struct Wallet(SqlitePool);
 
     impl Wallet {
-        #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = self.0, transaction = _tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = self.0, transaction = _tx)]
         async fn pay(&self, id: u8, cents: u32) -> Result<String, Error> {
             Ok("method".into())
         }

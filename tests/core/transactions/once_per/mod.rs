@@ -88,7 +88,7 @@ async fn the_key_the_hash_and_the_json_are_fixed() {
     ) -> Result<Result<u8, String>, Error> {
         Ok(coupon.ok_or("no coupon".to_owned()))
     }
-    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "event:{id}", name = "event", database = db, transaction = _tx)]
     async fn event(db: SqlitePool, id: u128) -> Result<(), Error> {
         Ok(())
     }
@@ -135,7 +135,7 @@ async fn the_hash_of_a_float_an_enum_and_a_uuid_is_fixed() {
         Split { cash: u8 },
     }
 
-    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", database = db, transaction = _tx)]
     async fn pay(
         db: SqlitePool,
         id: uuid::Uuid,
@@ -184,7 +184,7 @@ async fn only_the_none_fields_of_structs_are_left_out() {
     }
     use Action::*;
 
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = _tx)]
     async fn pay(db: SqlitePool, id: u8, action: Action) -> Result<(), Error> {
         Ok(())
     }
@@ -218,7 +218,7 @@ async fn an_ignored_parameter_can_supply_a_field_of_the_key() {
         delivery: u8,
     }
 
-    #[distributed_lock(once_per = "event:{event.id}", ignore = [event], ttl = "30s", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "event:{event.id}", name = "event", ignore = [event], ttl = "30s", database = db, transaction = _tx)]
     async fn handle(db: SqlitePool, event: Event) -> Result<Result<u8, ()>, Error> {
         Ok(Ok(event.delivery))
     }
@@ -232,11 +232,11 @@ async fn an_ignored_parameter_can_supply_a_field_of_the_key() {
 
 #[tokio::test]
 async fn a_function_can_gain_a_decline_which_its_earlier_version_does_not_take_for_a_success() {
-    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "event:{id}", name = "event", database = db, transaction = _tx)]
     async fn old(db: SqlitePool, id: u8) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(once_per = "event:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "event:{id}", name = "event", database = db, transaction = _tx)]
     async fn new(db: SqlitePool, id: u8) -> Result<Result<(), ()>, Error> {
         Ok(Err(()))
     }
@@ -252,7 +252,7 @@ async fn a_function_can_gain_a_decline_which_its_earlier_version_does_not_take_f
 
 #[tokio::test]
 async fn by_default_it_runs_without_redis_pauses_for_four_seconds_and_remembers_for_a_year() {
-    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", database = db, transaction = tx)]
     async fn pay(db: PgPool, id: u8) -> Result<Result<String, ()>, Error> {
         let pause = sqlx::query_scalar("SHOW idle_in_transaction_session_timeout");
         Ok(Ok(pause.fetch_one(tx).await?))
@@ -261,12 +261,12 @@ async fn by_default_it_runs_without_redis_pauses_for_four_seconds_and_remembers_
     let (postgres, db) = start().await;
     let pause = LockManager::unavailable().scope(pay(db, 1)).await;
     assert_eq!(pause.unwrap().unwrap(), "4s");
-    let days = "SELECT round((receipt_ends_ms / 1000 - extract(epoch FROM now())) / 86400) FROM lock_claims_v1";
+    let days = "SELECT round((receipt_ends_ms / 1000 - extract(epoch FROM now())) / 86400) FROM lock_claims_v1 WHERE key = 'pay:1'";
     assert_eq!(postgres.query(days), "365");
 }
 
 /// Sends the statements one by one, ignores their errors, and declines.
-#[distributed_lock(once_per = "pay:{id}", ignore = [sql], ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [sql], ttl = "30s", database = db, transaction = tx)]
 async fn decline(db: AnyPool, id: u8, sql: &'static str) -> Result<Result<(), ()>, Error> {
     for statement in sql.split("; ") {
         drop(sqlx::Executor::execute(&mut *tx, statement).await);

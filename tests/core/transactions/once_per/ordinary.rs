@@ -66,30 +66,30 @@ mod shapes {
     use super::*;
 
     impl Shop {
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.accounts, self.fee], database = self.pool, transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.accounts, self.fee], database = self.pool, transaction = tx)]
         async fn other_fields(&self, id: &IdempotencyKey, cents: i64) -> Result<i64, Error> {
             self.accounts.take(tx, cents + self.fee).await
         }
 
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.accounts.take(), self.fee], database = self.accounts.pool(), transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.accounts.take(), self.fee], database = self.accounts.pool(), transaction = tx)]
         async fn getter(&self, id: &str, cents: i64) -> Result<i64, Error> {
             self.accounts.take(&mut tx, self.fee).await?;
             self.accounts.take(&mut tx, cents).await
         }
 
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.sales, self.fee], database = self.pool.clone(), transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.sales, self.fee], database = self.pool.clone(), transaction = tx)]
         async fn mutable(&mut self, id: &str, cents: i64) -> Result<i64, Error> {
             self.sales += 1;
             take(tx, 7, cents + self.fee).await
         }
 
         #[tracing::instrument(skip(self))]
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.fee], database = self.pool, transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.fee], database = self.pool, transaction = tx)]
         async fn traced_above(&self, id: &str, cents: i64) -> Result<i64, Error> {
             take(tx, 7, cents + self.fee).await
         }
 
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.fee], database = self.pool, transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.fee], database = self.pool, transaction = tx)]
         #[tracing::instrument(skip(self))]
         async fn traced_below(&self, id: &str, cents: i64) -> Result<i64, Error> {
             take(tx, 7, cents + self.fee).await
@@ -106,30 +106,30 @@ mod shapes {
 
     #[async_trait::async_trait]
     impl Service for Shop {
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.fee], database = self.pool, transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.fee], database = self.pool, transaction = tx)]
         #[tracing::instrument(skip_all)]
         async fn in_a_trait(&self, id: &str, Cents(cents): Cents) -> Result<i64, Error> {
             take(tx, 7, cents + self.fee).await
         }
 
         #[tracing::instrument(skip_all)]
-        #[distributed_lock(once_per = "pay:{id}", ignore = [self.fee], database = self.pool, transaction = tx)]
+        #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [self.fee], database = self.pool, transaction = tx)]
         async fn traced_in_a_trait(&self, id: &str, cents: i64, _: u8) -> Result<i64, Error> {
             take(tx, 7, cents + self.fee).await
         }
     }
 
-    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", database = db, transaction = tx)]
     async fn free(db: &SqlitePool, id: &str, cents: i64, note: Option<&str>) -> Result<i64, Error> {
         take(tx, 7, cents + 5).await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [repository.take()], database = repository.pool, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [repository.take()], database = repository.pool, transaction = tx)]
     async fn field(repository: &Repository, id: &str, cents: i64) -> Result<i64, Error> {
         repository.take(tx, cents + 5).await
     }
 
-    #[distributed_lock(once_per = "pay:{id}", ignore = [state.accounts, state.fee], database = state.pool, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [state.accounts, state.fee], database = state.pool, transaction = tx)]
     async fn handler(
         State(state): State<Arc<Shop>>,
         id: IdempotencyKey,

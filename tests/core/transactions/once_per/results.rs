@@ -32,7 +32,7 @@ async fn outcome(db: &SqlitePool) -> (i64, String) {
     (writes.fetch_one(db).await.unwrap(), json)
 }
 
-#[distributed_lock(once_per = "pay:{id}", ignore = [value], ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [value], ttl = "30s", database = db, transaction = tx)]
 async fn generic<T: Serialize + DeserializeOwned>(
     db: &SqlitePool,
     id: u8,
@@ -42,7 +42,7 @@ async fn generic<T: Serialize + DeserializeOwned>(
     Ok(value)
 }
 
-#[distributed_lock(once_per = "pay:{id}", ignore = [value], ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [value], ttl = "30s", database = db, transaction = tx)]
 async fn in_json<T: Serialize + DeserializeOwned>(
     db: &SqlitePool,
     id: u8,
@@ -150,12 +150,12 @@ async fn a_deserializer_that_unwraps_panics_with_advice_before_the_body_runs() {
         Ok(String::deserialize(data).unwrap())
     }
 
-    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", database = db, transaction = _tx)]
     async fn owning(db: SqlitePool, id: u8) -> Result<Id, Error> {
         panic!("the body ran")
     }
 
-    #[distributed_lock(once_per = "pay:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", database = db, transaction = _tx)]
     async fn borrowing(db: &SqlitePool, id: u8) -> Result<Id, Error> {
         panic!("the body ran")
     }
@@ -225,7 +225,7 @@ async fn an_alias_can_put_any_type_into_a_nested_result() {
 
     macro_rules! assert_declines {
         ($($output:tt)*) => {{
-            #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+            #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
             async fn pay(db: SqlitePool, id: u8) -> $($output)* {
                 write(tx).await?;
                 Ok(Err(2))
@@ -243,7 +243,7 @@ async fn an_alias_can_put_any_type_into_a_nested_result() {
 
 #[tokio::test]
 async fn a_refusal_in_err_rolls_back_and_is_not_stored() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &SqlitePool, id: u8) -> anyhow::Result<u8> {
         write(tx).await?;
         anyhow::bail!("the balance is too low")
@@ -256,7 +256,7 @@ async fn a_refusal_in_err_rolls_back_and_is_not_stored() {
 
 #[tokio::test]
 async fn only_a_function_that_can_decline_sets_a_savepoint() {
-    #[distributed_lock(once_per = "pay:{id}", ignore = [wrap], ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [wrap], ttl = "30s", database = db, transaction = tx)]
     async fn has_savepoint<T: Serialize + DeserializeOwned>(
         db: &SqlitePool,
         id: u8,
@@ -276,7 +276,7 @@ async fn only_a_function_that_can_decline_sets_a_savepoint() {
 /// A `MultiXact` outlives its transaction, and slows the row's later readers while an old snapshot is open.
 #[tokio::test]
 async fn payments_and_declines_on_an_existing_account_create_no_multixact() {
-    #[distributed_lock(key = "account", once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(key = "account", once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &PgPool, id: u8) -> Result<Result<(), ()>, Error> {
         book(tx, "account", "payment").await?;
         Ok(if id == 3 { Err(()) } else { Ok(()) })
@@ -295,7 +295,7 @@ async fn payments_and_declines_on_an_existing_account_create_no_multixact() {
 
 #[tokio::test]
 async fn a_decline_is_stored_if_the_function_requires_redis() {
-    #[distributed_lock(once_per = "pay:{id}", ignore = [reason], redis = required, ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ignore = [reason], redis = required, ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &PgPool, id: u8, reason: u8) -> Result<Result<(), u8>, Error> {
         book(tx, "account", "").await?;
         Ok(Err(reason))
@@ -310,7 +310,7 @@ async fn a_decline_is_stored_if_the_function_requires_redis() {
 
 #[tokio::test]
 async fn a_fault_at_any_step_of_a_decline_commits_nothing_and_leaves_no_doubt() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &Faulty, id: isize) -> Result<Result<(), ()>, Error> {
         book(tx, "account", "").await?;
         Ok(Err(()))

@@ -12,7 +12,7 @@ fn paid(name: &str) -> Paid {
     Ok(Ok(name.to_owned()))
 }
 
-#[distributed_lock(once_per = "pay:{customer}:{id}", database = db, transaction = _tx)]
+#[distributed_lock(once_per = "pay:{customer}:{id}", name = "shape", database = db, transaction = _tx)]
 async fn plain(db: SqlitePool, customer: i64, id: String, cents: u32) -> Paid {
     paid("plain")
 }
@@ -24,7 +24,7 @@ struct Order {
 
 struct State(SqlitePool);
 
-#[distributed_lock(once_per = "pay:{type}:{id}", database = db, transaction = _tx, crate = renamed)]
+#[distributed_lock(once_per = "pay:{type}:{id}", name = "shape", database = db, transaction = _tx, crate = renamed)]
 async fn patterns(
     State(db): State,
     _: std::time::Instant,
@@ -35,7 +35,7 @@ async fn patterns(
     paid("patterns")
 }
 
-#[distributed_lock(once_per = "pay:{customer}:{id}", key = id, database = db, transaction = _tx)]
+#[distributed_lock(once_per = "pay:{customer}:{id}", name = "shape", key = id, database = db, transaction = _tx)]
 #[expect(clippy::manual_async_fn, reason = "this shape is under test")]
 fn future(db: SqlitePool, customer: i64, id: String, cents: u32) -> impl Future<Output = Paid> {
     async move { paid("future") }
@@ -45,7 +45,7 @@ fn future(db: SqlitePool, customer: i64, id: String, cents: u32) -> impl Future<
 struct Customer(i64);
 
 impl Customer {
-    #[distributed_lock(once_per = "pay:{self.0}:{id}", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{self.0}:{id}", name = "shape", database = db, transaction = _tx)]
     async fn method(self: Arc<Self>, db: SqlitePool, id: String, cents: u32) -> Paid {
         paid(&self.0.to_string())
     }
@@ -58,14 +58,14 @@ trait Service {
 
 #[async_trait::async_trait]
 impl Service for State {
-    #[distributed_lock(once_per = "pay:{customer}:{id}", database = self.0, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{customer}:{id}", name = "shape", database = self.0, transaction = _tx)]
     async fn pay(self: Arc<Self>, customer: i64, _: u8, Order { id, cents }: Order) -> Paid {
         paid("async_trait")
     }
 }
 
 #[tracing::instrument(skip(db))]
-#[distributed_lock(once_per = "pay:{customer}:{id}", database = db, transaction = _tx)]
+#[distributed_lock(once_per = "pay:{customer}:{id}", name = "shape", database = db, transaction = _tx)]
 async fn traced(db: SqlitePool, customer: i64, id: String, cents: u32) -> Paid {
     paid("traced")
 }
@@ -78,6 +78,7 @@ mod db {
 
 #[distributed_lock(
     once_per = "pay:{customer}:{id}",
+    name = "shape",
     database = db,
     transaction = _tx,
     on_replay = |first| first.map(|name| name + " again"),

@@ -33,6 +33,7 @@ macro_rules! payment {
         #[distributed_lock(
             key = "account",
             once_per = "pay:{id}",
+            name = "pay",
             ignore = [work],
             ttl = bank.ttl,
             wait = bank.wait,
@@ -187,7 +188,8 @@ async fn it_shares_its_rows_and_its_prefix_with_the_default() {
 
         let keys = sqlx::query_scalar("SELECT key FROM lock_claims_v1 ORDER BY key");
         let keys: Vec<Vec<u8>> = keys.fetch_all(&bank.db).await.unwrap();
-        assert_eq!(keys.join(&b' '), b"shop:account shop:pay:1 shop:pay:2");
+        let expected = b"shop:account shop:lock-runtime:outline:pay = pay:* shop:pay:1 shop:pay:2";
+        assert_eq!(keys.join(&b' '), expected);
     })
     .await;
 }
@@ -281,12 +283,12 @@ async fn max_hold_and_a_lost_enclosing_lock_stop_it() {
 
 #[tokio::test]
 async fn a_long_pause_and_an_early_end_have_errors_that_do_not_name_another_value() {
-    #[distributed_lock(once_per = "pay:{id}", ttl = "1s", redis = unused, database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "1s", redis = unused, database = db, transaction = _tx)]
     async fn pauses(db: &PgPool, id: u8) -> Result<(), Error> {
         tokio::time::sleep(SECOND * 3 / 2).await;
         Ok(())
     }
-    #[distributed_lock(once_per = "pay:{id}", ttl = "30s", redis = unused, database = db, transaction = tx)]
+    #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", redis = unused, database = db, transaction = tx)]
     async fn commits(db: &PgPool, id: u8) -> Result<(), Error> {
         sqlx::query("COMMIT").execute(tx).await?;
         Ok(())

@@ -43,6 +43,7 @@ macro_rules! functions {
         $(
             #[distributed_lock(
                 once_per = "case{rest}",
+                name = "once_per",
                 key = "case{rest}:account",
                 ignore = [caller, number],
                 ttl = caller.ttl(),

@@ -32,9 +32,18 @@ pub(super) mod webhook {
 }
 
 pub(super) mod transfer {
-    #![expect(dead_code, reason = "the transfer needs only the debit's error type")]
+    use lock_runtime::{IdempotencyKey, LockError, distributed_lock};
+    use sqlx::{PgPool, query};
 
-    include!("bank.rs");
+    /// The error type of `bank.rs`, whose debit cannot be in one program with the README's.
+    #[derive(Debug, thiserror::Error)]
+    enum PayError {
+        #[error(transparent)]
+        Lock(#[from] LockError),
+        #[error(transparent)]
+        Sql(#[from] sqlx::Error),
+    }
+
     include!("transfer.rs");
 
     pub(crate) async fn send(

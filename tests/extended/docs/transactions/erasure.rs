@@ -11,11 +11,12 @@ async fn only_the_erased_customer_is_booked_again() {
     let locks = with_prefix("shop:");
     let call = |customer| locks.scope(debit(db.clone(), customer, super::client_key(1), 5));
     assert!(call(7).await.unwrap().is_ok() && call(70).await.unwrap().is_ok());
-    assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "4");
+    assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "5");
     let page = include_str!("../../../../docs/reference/stored-results.md");
     postgres.query(block(page, "## Erase a customer", "sql"));
     postgres.query("DELETE FROM debits");
-    assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "2");
+    // The other customer keeps two rows, and the function keeps its outline.
+    assert_eq!(postgres.query("SELECT count(*) FROM lock_claims_v1"), "3");
     assert!(call(7).await.unwrap().is_ok() && call(70).await.unwrap().is_ok());
     assert_eq!(postgres.query("SELECT customer FROM debits"), "7");
 }

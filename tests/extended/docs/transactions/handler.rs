@@ -1,6 +1,6 @@
 //! The axum handler of `docs/guide/payments.md`, in a process of its own.
 
-use super::{BALANCE, account_with_100_cents, replica};
+use super::{BALANCE, account_with_100_cents, start_program};
 use crate::transactions::*;
 use lock_tests::http::{answer, try_send};
 use lock_tests::processes::Peer;
@@ -17,7 +17,7 @@ struct Service {
 
 impl Service {
     async fn start(fleet: &Fleet, postgres: &Postgres) -> Self {
-        let mut process = replica(fleet, postgres, &["http"]);
+        let mut process = start_program("purchase_service", fleet, postgres, &[]);
         let address = process.line().await;
         Self { process, address }
     }

@@ -47,7 +47,11 @@ async fn account_with_100_cents() -> (Postgres, PgPool) {
 
 /// Starts `service.rs`.
 fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
-    let mut command = example("recipes_service");
+    start_program("recipes_service", fleet, postgres, arguments)
+}
+
+fn start_program(name: &str, fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
+    let mut command = example(name);
     command
         .env("LOCK_NODES", fleet.lock_nodes())
         .env("LOCK_ACCEPT", "no-prefix");

@@ -81,7 +81,7 @@ async fn after_a_kill_another_replica_repeats_only_the_last_message() {
 
 #[tokio::test]
 async fn only_a_committed_payment_leaves_a_message() {
-    #[lock_runtime::distributed_lock(once_per = "pay:{id}", ttl = "30s", database = db, transaction = tx)]
+    #[lock_runtime::distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = tx)]
     async fn pay(db: &sqlx::PgPool, id: &str) -> anyhow::Result<Result<(), ()>> {
         enqueue(tx, id).await?;
         anyhow::ensure!(id != "fails");

@@ -103,7 +103,7 @@ async fn without_redis() {
 
 /// It is counted like any transaction, and never as an outage.
 async fn redis_unused() {
-    #[distributed_lock(once_per = "pay:{id}", redis = unused, name = "unused", database = db, transaction = _tx)]
+    #[distributed_lock(once_per = "unused:{id}", redis = unused, name = "unused", database = db, transaction = _tx)]
     async fn pay(db: &sqlx::SqlitePool, id: &str) -> anyhow::Result<()> {
         Ok(())
     }

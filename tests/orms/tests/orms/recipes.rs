@@ -35,7 +35,7 @@ pub async fn with_sea_orm(db: DatabaseConnection, id: i64) -> Result<i64> {
     Ok(booking.insert(tx).await?.id)
 }
 
-#[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
+#[distributed_lock(once_per = "book:{id}", database = db, transaction = tx)]
 pub async fn with_diesel(db: Pool<AsyncPgConnection>, id: i64) -> Result<usize> {
     let inserted = diesel::insert_into(bookings::table)
         .values(bookings::id.eq(id))

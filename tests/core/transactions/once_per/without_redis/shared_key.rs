@@ -13,7 +13,8 @@ async fn a_lock_on_the_same_key_is_reported_whichever_call_is_first() {
         let lock = |name| bank.locks.lock("account").name(name).ttl(TTL).wait(TTL);
         let assert_reported = |name| {
             let lines = logged(&format!("name={name:?} payment="));
-            let is_advice = |line: &str| line.starts_with(SHARED_KEY) && line.contains("::unused");
+            let is_advice =
+                |line: &str| line.starts_with(SHARED_KEY) && line.contains(r#"payment="pay""#);
             assert!(matches!(&*lines, [line] if is_advice(line)), "{lines:?}");
         };
 
@@ -86,7 +87,7 @@ async fn a_transaction_on_the_same_key_is_reported_only_if_it_needs_redis() {
         let running = Running::start(|work| unused(bank.clone(), 4, work)).await;
         let mut waiting = required(bank.clone(), 5, nothing()).boxed();
         assert!((&mut waiting).now_or_never().is_none());
-        assert!(logged(SHARED_KEY).concat().contains("::required"));
+        assert!(logged(SHARED_KEY).concat().contains(r#"name="pay""#));
         running.finish().await.unwrap();
     })
     .await;

@@ -32,7 +32,7 @@ async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_en
 #[tokio::test]
 async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
     /// Keys are taken in sorted order, so the shared key is the last one that this call waits for.
-    #[distributed_lock(key = "wallet", once_per = "pay:{id}", ignore = [work], ttl = "30s", redis = unused,
+    #[distributed_lock(key = "wallet", once_per = "pay:{id}", name = "pay", ignore = [work], ttl = "30s", redis = unused,
         manager = bank.locks, database = bank.db, transaction = _tx)]
     async fn pay(bank: Bank, id: u8, work: Work) -> Paid {
         work.await.map(|()| 0)
@@ -69,7 +69,7 @@ async fn a_job_can_still_pay_during_the_grace_period() {
 #[tokio::test]
 async fn the_end_of_the_grace_period_rejects_a_nested_call_in_its_queue() {
     /// It borrows, so it keeps its turn for as long as it is not polled.
-    #[distributed_lock(key = "account", once_per = "pay:{id}", ignore = [work], ttl = "30s", wait = "30s",
+    #[distributed_lock(key = "account", once_per = "pay:{id}", name = "pay", ignore = [work], ttl = "30s", wait = "30s",
         redis = unused, database = db, transaction = _tx)]
     async fn pay(db: &SqlitePool, id: u8, work: Work) -> Result<(), Error> {
         work.await

@@ -5,7 +5,7 @@ use lock_runtime::distributed_lock;
 use crate::calls::functions::shapes::{LockManager, Outcome};
 
 /// Space for the guard and the state of the generated code, in bytes.
-const MAX_OVERHEAD: usize = 320;
+const MAX_OVERHEAD: usize = 328;
 
 macro_rules! with_and_without_lock {
     ($guarded:ident $plain:ident ($($param:ident: $ty:ty),*) $body:block) => {

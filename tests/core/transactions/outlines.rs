@@ -1,0 +1,104 @@
+//! The rows that record the outline of each function's result key.
+
+use super::*;
+use futures_util::future::join_all;
+use lock_runtime::distributed_lock;
+use lock_tests::logs;
+
+const OUTLINES: &str =
+    "SELECT string_agg(convert_from(key, 'UTF8'), ',') FROM lock_claims_v1 WHERE owner = 'outline'";
+
+#[distributed_lock(once_per = "outlined:{id}", remember = "30d", ttl = "30s", wait = "1m", database = db, transaction = tx, name = "bank::pay")]
+async fn pay(db: &PgPool, id: i32) -> Result<(), Error> {
+    sqlx::query("SELECT 1 / $1")
+        .bind(id)
+        .execute(&mut *tx)
+        .await?;
+    book(tx, "account", &id.to_string()).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_first_call_writes_one_row_that_outlasts_its_records_even_if_it_rolls_back() {
+    let (postgres, db) = start().await;
+    let locks = alone();
+    locks.scope(pay(&db, 0)).await.unwrap_err();
+    assert_eq!(
+        postgres.query(OUTLINES),
+        "lock-runtime:outline:bank::pay = outlined:*"
+    );
+
+    locks.scope(pay(&db, 1)).await.unwrap();
+    let margin = "SELECT max(expires_ms) FILTER (WHERE owner = 'outline') - max(receipt_ends_ms) > 6 * 86400000 FROM lock_claims_v1";
+    assert_eq!(postgres.query(margin), "t");
+    let admin = locks.with_database(&db);
+    assert_eq!(
+        admin.list("lock-runtime:", 10).await.unwrap().locks.len(),
+        0
+    );
+    assert!(admin.check().await.is_safe());
+    let reserved = locks.lock("lock-runtime:outline:a").acquire().await;
+    assert!(matches!(reserved, Err(LockError::InvalidKey { .. })));
+
+    // The process remembers its acceptance, so it does not write the row again.
+    postgres.query("DELETE FROM lock_claims_v1 WHERE owner = 'outline'");
+    locks.scope(pay(&db, 2)).await.unwrap();
+    assert_eq!(postgres.query(OUTLINES), "");
+}
+
+#[tokio::test]
+async fn first_calls_succeed_in_a_crowd_with_few_privileges_and_beside_a_locked_row() {
+    let (postgres, owner) = start().await;
+    postgres.query(
+        "CREATE USER app; GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1 TO app; GRANT ALL ON ledger TO app",
+    );
+    let as_app = |connections| {
+        let options = postgres
+            .url()
+            .parse::<sqlx::postgres::PgConnectOptions>()
+            .unwrap();
+        PgPoolOptions::new()
+            .max_connections(connections)
+            .connect_lazy_with(options.username("app"))
+    };
+    let pools = [as_app(1), as_app(20), as_app(1)];
+    let calls = (1..=80).map(|id| alone().scope(pay(&pools[usize::from(id > 10)], id)));
+    assert!(join_all(calls).await.iter().all(Result::is_ok));
+    assert_eq!(rows(&postgres), "80");
+
+    postgres.query(
+        "UPDATE lock_claims_v1 SET expires_ms = expires_ms - 86400000 WHERE owner = 'outline'",
+    );
+    let mut stalled = owner.begin().await.unwrap();
+    let lock = sqlx::raw_sql("SELECT FROM lock_claims_v1 WHERE owner = 'outline' FOR UPDATE");
+    lock.execute(&mut *stalled).await.unwrap();
+    alone().scope(pay(&pools[2], 81)).await.unwrap();
+}
+
+#[tokio::test]
+async fn each_schema_is_compared_and_a_refusal_is_logged() {
+    logs::capture();
+    let (postgres, first) = start().await;
+    alone().scope(pay(&first, 1)).await.unwrap();
+    // Pretend that a version with the template `former:{id}` has written the rows.
+    postgres.query("UPDATE lock_claims_v1 SET key = convert_to(replace(convert_from(key, 'UTF8'), 'outlined:', 'former:'), 'UTF8')");
+    postgres.query("CREATE SCHEMA fresh; CREATE TABLE fresh.lock_claims_v1 (LIKE lock_claims_v1 INCLUDING ALL)");
+
+    let db = connect(&postgres.url(), 1).await;
+    sqlx::raw_sql("SET search_path = fresh, public")
+        .execute(&db)
+        .await
+        .unwrap();
+    alone().scope(pay(&db, 1)).await.unwrap();
+    sqlx::raw_sql("SET search_path = public")
+        .execute(&db)
+        .await
+        .unwrap();
+    lock_error(alone().scope(pay(&db, 1)).await);
+
+    assert_eq!(rows(&postgres), "2");
+    let log = logs::captured();
+    let is_refusal = |line: &str| {
+        line.starts_with("ERROR") && line.contains("was `former:*` and is now `outlined:*`")
+    };
+    assert!(log.lines().any(is_refusal), "{log}");
+}
