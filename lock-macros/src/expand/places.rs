@@ -45,10 +45,6 @@ impl Place {
         self.variable.unraw() == name.unraw() || name == "self" && self.variable == "__self"
     }
 
-    pub(super) fn has_method(&self) -> bool {
-        self.fields.iter().any(|field| field.is_method)
-    }
-
     /// Returns the shortest start of this place that contains none of the `others`, as far as its length allows.
     pub(super) fn apart_from(&self, others: &[Self]) -> Self {
         let shared = |other: &Self| {

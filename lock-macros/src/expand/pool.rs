@@ -61,7 +61,8 @@ pub(super) fn check_queries(
         };
         let problem = format!(
             "with `transaction`, the body cannot use `{pool}`, because a query on the pool would commit separately: run queries on `{tx}`, also in helpers\n\
-             note: for a deliberate write outside the transaction, {remedy}. Both remedies are safe for a deployed function"
+             note: for a deliberate write outside the transaction, {remedy}. Both remedies are safe for a deployed function\n\
+             note: if this is another variable or a label of that name, rename it"
         );
         return Err(Error::new(used.variable.span(), problem));
     }

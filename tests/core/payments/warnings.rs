@@ -157,7 +157,7 @@ async fn a_result_that_changes_on_its_way_back_is_stored_and_logged() {
     check!(vec![Answer::Declined { id: 1, reason: 2 }], 1);
     check!(vec![Answer::Refunded(Refunded { id: 1 })], 1);
     check!(Twins::Refunded { id: 1 }, 1);
-    check!(Some(f64::NAN), 0);
+    check!(Some(f64::NAN), 1);
     check!(Some(None::<u8>), 0);
     check!(vec![Some(1), None], 0);
     check!(vec![Some(None::<u8>)], 0);

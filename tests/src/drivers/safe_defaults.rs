@@ -73,6 +73,18 @@ enum OwnResult {
     Err(String),
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+struct Skips {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    note: Option<serde_json::Value>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Flattened {
+    #[serde(flatten)]
+    inner: Skips,
+}
+
 fn next_id() -> u32 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)
@@ -117,13 +129,18 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
     check::<D, _>(db, Untagged::Inner(Err(reason())), Some("your own enum")).await;
     check::<D, _>(db, Hidden(Err(reason())), Some("your own enum")).await;
     check::<D, _>(db, [f64::NAN], Some("NaN")).await;
+    check::<D, _>(db, Some(f64::INFINITY), Some("infinity")).await;
     let inside = inside_result::<D>(db, 1, Untagged::Refunded { cents });
     down.scope(inside).await.expect_err("it reads back as paid");
 
     check::<D, _>(db, Untagged::Paid { cents }, None).await;
     check::<D, _>(db, Hidden(Ok(1)), None).await;
+    let skips = || Skips {
+        note: Some(serde_json::Value::Null),
+    };
+    check::<D, _>(db, (skips(), Flattened { inner: skips() }), None).await;
     check::<D, _>(db, OwnResult::Err(reason()), None).await;
-    check::<D, _>(db, (Some(None::<u8>), Some(()), Some(f64::NAN)), None).await;
+    check::<D, _>(db, (Some(None::<u8>), Some(())), None).await;
     check::<D, _>(db, Some(None::<u8>), None).await;
     check::<D, _>(db, (0..50).collect::<std::collections::HashSet<u8>>(), None).await;
 }

@@ -72,19 +72,13 @@ fn explain(
             entries.push(text);
         }
     }
-    let helper = match parts.iter().find(|part| part.has_method()) {
-        Some(method) => format!(
-            "\nnote: a helper such as `{}` must run its queries on `{}`, because a query on the pool commits even if the call fails",
-            method.text(variable),
-            options.transaction.to_token_stream()
-        ),
-        None => String::new(),
-    };
+    let tx = options.transaction.to_token_stream();
     format!(
         "`{variable}` holds the pool and is not compared, so requests that differ only in `{}` would share one result\n\
          help: name an id, such as a tenant, in the template of `once_per`, and pass an amount as a parameter\n\
-         help: list what is the same for all requests, such as a client or a setting: `ignore = [{}]`{helper}\n\
-         note: only `ignore` is safe for a deployed function, because another template makes a retry pay again, and another parameter gives it `Conflict`",
+         help: list what is the same for all requests, such as a client or a setting: `ignore = [{}]`. Listing all of `{variable}` turns this check off\n\
+         note: a helper or a repository must run its queries on `{tx}`, because a query on the pool commits even if the call fails\n\
+         note: only `ignore` is safe for a deployed function, because another template makes a retry pay again, and another parameter gives it `Conflict`. To add a missing id, see docs/operations/rollouts.md",
         entries[known..].join("` or `"),
         entries.join(", ")
     )

@@ -27,9 +27,13 @@ struct Receipt {
 }
 
 #[derive(Serialize, Deserialize)]
+struct Empty {}
+
+#[derive(Serialize, Deserialize, PartialEq, Eq, Hash)]
 #[serde(tag = "type")]
 enum Tagged {
     Paid { voucher: Option<String> },
+    Held { id: u8 },
 }
 
 #[derive(Serialize, Deserialize, PartialEq, Eq, Hash)]
@@ -48,6 +52,8 @@ async fn a_renamed_field_or_a_removed_newtype_is_unreadable() {
     assert!(!replays::<Vec<Receipt>>(json!([{"voucher": "A", "lines": [1]}])).await);
     assert!(!replays::<Tagged>(json!({"type": "Paid", "code": "A"})).await);
     assert!(!replays::<Result<Receipt, String>>(json!({"Ok": {"Err": "low"}})).await);
+    assert!(!replays::<Result<Receipt, ()>>(json!({"Ok": {"Err": null}})).await);
+    assert!(!replays::<Result<Empty, String>>(json!({"Ok": {"Err": "low"}})).await);
 }
 
 #[tokio::test]
@@ -58,10 +64,14 @@ async fn a_field_that_is_added_removed_or_aliased_still_replays() {
         json!({"coupon": "A"}),
         json!({"coupon": "A", "items": [], "tip": 1}),
         json!({"code": null, "items": []}),
+        json!({"skipped_now": [], "items": []}),
     ] {
         assert!(replays::<Receipt>(stored.clone()).await, "{stored}");
     }
     assert!(replays::<Item>(json!({"Old": {"id": 1}})).await);
+    let held = (0..20).map(|id| json!({"type": "Held", "id": id}));
+    let set: Vec<_> = held.chain([json!({"type": "Paid"})]).collect();
+    assert!(replays::<std::collections::HashSet<Tagged>>(json!(set)).await);
     let items = (0..20).flat_map(|id| [Item::Book { id, note: None }, Item::Pen(id)]);
     assert!(replays::<std::collections::HashSet<Item>>(json!(items.collect::<Vec<_>>())).await);
 }

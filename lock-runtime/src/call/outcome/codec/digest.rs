@@ -13,6 +13,9 @@ use serde::ser::{
 
 type Result<T = u64> = std::result::Result<T, Error>;
 
+/// The digest of `None`, `()` and `Some(None)`, which JSON cannot tell apart.
+const NULL: u64 = 0;
+
 pub(super) fn digest(value: &(impl Serialize + ?Sized)) -> Result {
     value.serialize(Digest(&mut false))
 }
@@ -86,20 +89,18 @@ impl Serializer for Digest<'_> {
     }
 
     fn serialize_unit(self) -> Result {
-        Ok(hash("()"))
+        Ok(NULL)
     }
 
     fn serialize_none(self) -> Result {
-        Ok(hash("None"))
+        Ok(NULL)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
-        // JSON cannot tell `Some(None)` from `None`. The short buffer stops any longer value at once.
-        let mut start = [0; 4];
-        if serde_json::to_writer(&mut start[..], value).is_ok() && start == *b"null" {
-            return self.serialize_none();
+        match digest(value)? {
+            NULL => Ok(NULL),
+            inner => Ok(hash(("Some", inner))),
         }
-        self.serialize_newtype_struct("Some", value)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -176,6 +177,11 @@ macro_rules! parts {
                 self.add(($($field,)?), value)
             }
 
+            // `Some(None)` is written as null, but the `None` that it reads back as can be skipped.
+            $(fn skip_field(&mut self, $field: &'static str) -> Result<()> {
+                self.add(($field,), &())
+            })?
+
             fn end(self) -> Result {
                 Ok(self.sum)
             }
@@ -199,7 +205,12 @@ impl SerializeMap for Sum {
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.add(self.key, value)
+        // A flattened struct is a map, which is not told of skipped fields.
+        let value = digest(value)?;
+        if value == NULL {
+            return Ok(());
+        }
+        self.add(self.key, &value)
     }
 
     fn end(self) -> Result {

@@ -5,8 +5,6 @@
 
 use serde_json::{Map, Value};
 
-use super::digest::digest;
-
 /// `again` is the JSON of the value that was read from `stored`.
 pub(super) fn loses_value(stored: &[u8], again: &[u8]) -> bool {
     match (
@@ -22,13 +20,15 @@ fn loses(stored: &Value, again: &Value) -> bool {
     match (stored, again) {
         (Value::Object(stored), Value::Object(again)) => {
             has_renamed_field(stored, again)
+                || loses_result(stored, again)
                 || shared(stored, again).any(|(one, other)| loses(one, other))
         }
-        // The elements of a set can come back in another order, which the digest ignores.
-        (Value::Array(stored), Value::Array(again)) if digest(stored) != digest(again) => stored
-            .iter()
-            .zip(again)
-            .any(|(one, other)| loses(one, other)),
+        (Value::Array(stored), Value::Array(again)) => {
+            // The elements of a set can come back in another order.
+            let has_moved = |one| again.iter().any(|other| reappears(one, other));
+            let mut pairs = stored.iter().zip(again);
+            pairs.any(|(one, other)| loses(one, other) && !has_moved(one))
+        }
         _ => false,
     }
 }
@@ -41,10 +41,29 @@ fn has_renamed_field(stored: &Map<String, Value>, again: &Map<String, Value>) ->
     for vanished in only_in(stored, again) {
         match gained.iter().position(|value| reappears(vanished, value)) {
             Some(at) => drop(gained.swap_remove(at)),
-            None => is_lost |= !vanished.is_null(),
+            None => is_lost |= !is_empty(vanished),
         }
     }
     is_lost && !gained.is_empty()
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(elements) => elements.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+/// Whether a stored `Result` was read as a struct that ignores it, as happens after a newtype around it is removed.
+fn loses_result(stored: &Map<String, Value>, again: &Map<String, Value>) -> bool {
+    let is_aliased =
+        |value: &Value| !value.is_null() && again.values().any(|it| reappears(value, it));
+    let is_lost =
+        |name| !again.contains_key(name) && stored.get(name).is_some_and(|it| !is_aliased(it));
+    stored.len() == 1 && (is_lost("Ok") || is_lost("Err"))
 }
 
 /// Whether `again` is the `stored` value, apart from fields that were added, removed or aliased inside it.
