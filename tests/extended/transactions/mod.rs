@@ -5,6 +5,7 @@ mod copied;
 mod drivers;
 mod enclosing;
 mod errors;
+mod first_calls;
 mod inside;
 mod memory;
 mod operator;
