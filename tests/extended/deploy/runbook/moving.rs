@@ -64,6 +64,29 @@ async fn empty_nodes_repeat_each_job_unless_its_run_is_recorded() {
 }
 
 #[tokio::test]
+async fn a_node_whose_copy_never_starts_votes_only_after_replicaof_no_one() {
+    let old = Fleet::start(1);
+    let new = RedisServer::options().replica_of(&old.servers()[0]).start();
+    old.servers()[0].kill();
+    let locks = lock_tests::patient_builder()
+        .node(new.url())
+        .build()
+        .unwrap();
+    assert!(
+        locks
+            .lock("nightly")
+            .acquire()
+            .await
+            .unwrap_err()
+            .is_outage()
+    );
+
+    new.command::<()>(&["REPLICAOF", "NO", "ONE"]);
+    lock_tests::ready(&locks).await;
+    assert_eq!(runs(&locks, &schedule()).await, [true; 3]);
+}
+
+#[tokio::test]
 async fn a_copy_of_each_of_three_nodes_keeps_the_last_runs() {
     let (old, schedule) = (Fleet::start(3), schedule());
     old.bootstrap().await;

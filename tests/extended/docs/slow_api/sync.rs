@@ -10,9 +10,9 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[distributed_lock(
     key = "vendor:{account}",
-    ttl = "12s",
+    ttl = "15s",
     wait = forever, // the caller's timeout limits it
-    max_hold = "15s",
+    max_hold = "18s",
     on_cancel = finish,
 )]
 async fn sync_account(http: Client, account: u64) -> anyhow::Result<()> {

@@ -78,9 +78,9 @@ async fn each_outcome_has_its_status() {
 
     postgres.query("UPDATE accounts SET cents = 70");
     let retry = service.final_status(OTHER_KEY, 60).await;
-    assert_eq!(retry, 200, "a refusal in `Err` is not final");
+    assert_eq!(retry, 402, "a decline outlasts a top-up");
     assert_eq!(answer(service.send(KEY, 60).await).await.body, "40");
-    assert_eq!(postgres.query(BALANCE), "10");
+    assert_eq!(postgres.query(BALANCE), "70");
 
     postgres.stop();
     assert_eq!(answer(service.send(KEY, 60).await).await.status, 503);

@@ -30,15 +30,16 @@ async fn purchase(
     Extension(Customer(customer)): Extension<Customer>,
     id: IdempotencyKey,
     Json(order): Json<Order>,
-) -> Result<Json<i64>, PayError> {
-    let balance = bank.debit(customer, &id, order.cents).await?;
-    Ok(Json(balance))
+) -> Result<Response, PayError> {
+    match bank.debit(customer, &id, order.cents).await? {
+        Ok(balance) => Ok(Json(balance).into_response()),
+        Err(Declined::LowBalance) => Ok(StatusCode::PAYMENT_REQUIRED.into_response()),
+    }
 }
 
 impl IntoResponse for PayError {
     fn into_response(self) -> Response {
         match self {
-            Self::LowBalance => StatusCode::PAYMENT_REQUIRED.into_response(),
             Self::Lock(error) => error.into_response(),
             Self::Sql(error) => {
                 tracing::error!("query failed: {error}");
