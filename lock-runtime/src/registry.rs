@@ -1,6 +1,6 @@
 //! Lists the program's functions that write idempotency records in a transaction.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use crate::error::ConfigError;
 
@@ -48,17 +48,31 @@ impl Registered {
         self
     }
 
-    /// A single function is registered twice if its file is a module of both a library and its binary.
     fn does_same_work_as(&self, other: &Self) -> bool {
-        let own_name = |it: &Self| it.name.rsplit("::").next();
         self.is_named && other.is_named && self.name == other.name
-            || self.location == other.location && own_name(self) == own_name(other)
+            || self.source() == other.source()
+    }
+
+    /// Returns the name without its crate, and the location without its folders. A single function is registered twice
+    /// if its file is a module of both a library and a binary or test.
+    fn source(&self) -> (&str, Option<&str>) {
+        let path = self
+            .name
+            .split_once("::")
+            .map_or(self.name, |(_, path)| path);
+        (path, self.location.rsplit(['/', '\\']).next())
     }
 }
 
 /// Returns the outline of each function in this program.
 pub(crate) fn outlines() -> impl Iterator<Item = &'static str> {
     inventory::iter::<Registered>().map(|function| function.outline)
+}
+
+/// Returns the outlines of the functions with this name. Methods in one module can share it.
+pub(crate) fn outlines_of(name: &str) -> BTreeSet<&'static str> {
+    let functions = inventory::iter::<Registered>().filter(|function| function.name == name);
+    functions.map(|function| function.outline).collect()
 }
 
 /// Fails if two functions share the outline of a `once_per` template, unless both have the same `name` argument.

@@ -74,17 +74,17 @@ impl<'a> Comparison<'a> {
             .await?;
 
         let known = list(session, &start).await?;
-        if !known.iter().any(|row| row.rest == outline) {
-            let is_gone = |old: &&str| registry::outlines().all(|outline| outline != *old);
-            let gone: Vec<_> = known.iter().map(|row| &*row.rest).filter(is_gone).collect();
-            for old in gone {
-                if would_lose_records(session, prefix, old, outline).await? {
-                    return Ok(Err(self.refusal(old)));
-                }
+        // Record the other methods of this name too, or removing this one would look like an edit of theirs.
+        let mut keys = Vec::new();
+        for candidate in registry::outlines_of(name) {
+            match edited_from(session, prefix, &known, candidate).await? {
+                Some(old) if candidate == outline => return Ok(Err(self.refusal(old))),
+                Some(_) => {}
+                None => keys.push([&start, candidate].concat()),
             }
         }
 
-        self.keep_row(session, start + outline).await?;
+        self.keep_rows(session, &keys).await?;
         let mut accepted = ACCEPTED.locked();
         if accepted.len() >= MAX_ACCEPTANCES {
             accepted.clear();
@@ -93,25 +93,34 @@ impl<'a> Comparison<'a> {
         Ok(Ok(()))
     }
 
-    /// Writes or extends the outline's row, and ends the transaction.
-    async fn keep_row(&self, session: &mut impl Session, key: String) -> Result<(), DatabaseError> {
+    /// Writes or extends the outlines' rows, and ends the transaction.
+    async fn keep_rows(
+        &self,
+        session: &mut impl Session,
+        keys: &[String],
+    ) -> Result<(), DatabaseError> {
         let millis = receipt::ttl(&self.lease.options).as_millis().to_string();
         let keep = &session.dialect().receipts().keep_outline;
-        match session
-            .query(keep, &[key.as_bytes(), millis.as_bytes()])
-            .await
-        {
-            Ok(_) => session.commit().await,
-            // Another process is writing the same row, and has stalled.
-            Err(error) if Cause::of(&error) == Cause::Locked => session.rollback().await,
-            Err(error) => Err(error),
+        for key in keys {
+            match session
+                .query(keep, &[key.as_bytes(), millis.as_bytes()])
+                .await
+            {
+                Ok(_) => {}
+                // Another process is writing the same rows, and has stalled.
+                Err(error) if Cause::of(&error) == Cause::Locked => {
+                    return session.rollback().await;
+                }
+                Err(error) => return Err(error),
+            }
         }
+        session.commit().await
     }
 
     fn refusal(&self, old: &str) -> LockError {
         let reason = format!(
             "the key of `{}` was `{}` and is now `{}`, so finished work would be done again; restore the old key. \
-             If this is deliberately a new kind of work, give the function a new `name`. \
+             If this is deliberately a new kind of work, or the old key was that of another method, give the function a new `name`. \
              On a developer's machine, use another LOCK_PREFIX or database",
             self.function.name,
             Escaped(old),
@@ -119,6 +128,25 @@ impl<'a> Comparison<'a> {
         );
         refused(self.lease.options.first_key(), reason)
     }
+}
+
+/// Returns the earlier outline whose records `new` would not find. `known` has the rows of their name.
+async fn edited_from<'a>(
+    session: &mut impl Session,
+    prefix: &str,
+    known: &'a [Row],
+    new: &str,
+) -> Result<Option<&'a str>, DatabaseError> {
+    if known.iter().any(|row| row.rest == new) {
+        return Ok(None);
+    }
+    for Row { rest: old, .. } in known {
+        let is_gone = registry::outlines().all(|outline| outline != old);
+        if is_gone && would_lose_records(session, prefix, old, new).await? {
+            return Ok(Some(old));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the table may have records under `old`, and has none that show `new` to be deployed already.

@@ -50,7 +50,7 @@ pub enum ConfigError {
     #[error(
         "{} and {} share the `once_per` template `{outline}`, so one would return the other's result without running; \
          give the new function its own template. Deployed functions must keep their templates, or a retry pays twice. \
-         If both are deployed, or they do the same work, give both the same `name`",
+         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

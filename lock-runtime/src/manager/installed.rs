@@ -104,6 +104,7 @@ pub fn installed() -> Result<LockManager, LockError> {
                      `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too"
                         .into()
                 }
+                error @ ConfigError::SharedTemplate { .. } => error.to_string().into(),
                 error => format!("the environment variables are invalid: {error}").into(),
             },
         })

@@ -102,3 +102,35 @@ async fn each_schema_is_compared_and_a_refusal_is_logged() {
     };
     assert!(log.lines().any(is_refusal), "{log}");
 }
+
+#[tokio::test]
+async fn a_call_records_the_unedited_methods_of_its_name_but_no_edited_one() {
+    struct Coupon;
+    struct Payout;
+
+    impl Coupon {
+        #[distributed_lock(once_per = "coupon:{id}", ttl = "30s", database = db, transaction = _tx)]
+        async fn apply(db: &PgPool, id: u8) -> Result<(), Error> {
+            Ok(())
+        }
+    }
+    impl Payout {
+        #[distributed_lock(once_per = "payout:{id}", ttl = "30s", database = db, transaction = _tx)]
+        async fn apply(db: &PgPool, id: u8) -> Result<(), Error> {
+            Ok(())
+        }
+    }
+
+    let (postgres, db) = start().await;
+    alone().scope(Payout::apply(&db, 1)).await.unwrap();
+    assert!(postgres.query(OUTLINES).contains("::apply = coupon:*"));
+
+    postgres.query("UPDATE lock_claims_v1 SET key = convert_to(replace(convert_from(key, 'UTF8'), 'payout:', 'former:'), 'UTF8')");
+    let next_version = connect(&postgres.url(), 1).await;
+    alone()
+        .scope(Coupon::apply(&next_version, 1))
+        .await
+        .unwrap();
+    let error = lock_error(alone().scope(Payout::apply(&next_version, 1)).await);
+    assert!(error.to_string().contains("was `former:*`"), "{error}");
+}

@@ -8,8 +8,8 @@ async fn a_copied_template_fails_every_kind_of_manager() {
     assert_eq!((status, output.lines().count()), (Some(0), 3), "{output}");
     for line in output.lines() {
         for part in [
-            "::debit` (",
-            "::refund` (",
+            "::debit::run` (",
+            "::refund::run` (",
             "`debit:*:*`",
             "must keep their templates",
         ] {

@@ -3,18 +3,24 @@
 use lock_runtime::{LockError, LockManager, distributed_lock, memory};
 use sqlx::PgPool;
 
-#[distributed_lock(once_per = "debit:{customer}:{id}", database = db, transaction = _tx)]
-async fn debit(db: PgPool, customer: i64, id: i64) -> Result<(), LockError> {
-    Ok(())
+/// Both functions get the same line and the same last name.
+macro_rules! modules {
+    ($($name:ident),+) => {$(
+        mod $name {
+            use super::*;
+
+            #[distributed_lock(once_per = "debit:{customer}:{id}", database = db, transaction = _tx)]
+            pub(super) async fn run(db: PgPool, customer: i64, id: i64) -> Result<(), LockError> {
+                Ok(())
+            }
+        }
+    )+};
 }
 
-#[distributed_lock(once_per = "debit:{user}:{request}", database = db, transaction = _tx)]
-async fn refund(db: PgPool, user: i64, request: i64) -> Result<(), LockError> {
-    Ok(())
-}
+modules!(debit, refund);
 
 fn main() {
-    let _ = (debit, refund);
+    let _ = (debit::run, refund::run);
     println!(
         "{}",
         LockManager::builder().node(memory()).build().unwrap_err()

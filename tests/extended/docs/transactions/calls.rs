@@ -4,8 +4,19 @@ pub(super) mod pay {
     include!("debit.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
-        assert!(debit(db, 7, "a".parse()?, 5).await?.is_ok());
+        assert!(charge(db, 7, "a".parse()?, 5).await?.is_ok());
         Ok(())
+    }
+
+    /// A program can contain the debit only once, so other tests call it through this function.
+    pub(crate) async fn charge(
+        db: PgPool,
+        customer: i64,
+        id: IdempotencyKey,
+        cents: u32,
+    ) -> anyhow::Result<Result<(), String>> {
+        let outcome = debit(db, customer, id, cents).await?;
+        Ok(outcome.map_err(|reason| format!("{reason:?}")))
     }
 }
 

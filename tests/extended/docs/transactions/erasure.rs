@@ -1,8 +1,7 @@
 //! The printed statement erases the idempotency records of one customer.
 
+use super::calls::pay::charge as debit;
 use super::{account_with_100_cents, block, with_prefix};
-
-include!("debit.rs");
 
 #[tokio::test]
 async fn only_the_erased_customer_is_booked_again() {

@@ -131,8 +131,8 @@ mod entries {
 
 mod debits {
     use super::*;
+    use calls::pay::charge as debit;
     use futures_util::future::join_all;
-    include!("debit.rs");
 
     /// Retries, as a client does, while the call finds its lock busy or loses it to another one.
     async fn until_decided(locks: LockManager, db: PgPool, key: u128) -> bool {
