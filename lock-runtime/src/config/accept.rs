@@ -68,8 +68,8 @@ impl LockManagerBuilder {
             return Err(ConfigError::Variable {
                 name: "LOCK_PREFIX",
                 reason: format!(
-                    "{NO_PREFIX}: set LOCK_ACCEPT={accepted}, or call `.prefix(\"\")`. Give a new service its own prefix in each \
-                     environment, such as `prod:locks:`"
+                    "{NO_PREFIX}: set LOCK_ACCEPT={accepted}, or call `.prefix(\"\")`. A service that has run with a prefix \
+                     must get the same one back. Give a new service its own prefix in each environment, such as `prod:locks:`"
                 ),
             });
         }

@@ -50,7 +50,8 @@ pub enum ConfigError {
     #[error(
         "{} and {} share the `once_per` template `{outline}`, so one would return the other's result without running; \
          give the new function its own template. Deployed functions must keep their templates, or a retry pays twice. \
-         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`",
+         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`, \
+         after which a call whose id the other has used does not run",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

@@ -93,7 +93,7 @@ impl Hazards {
 fn explain(config: &ServerConfig, risks: &[Risk]) -> String {
     let reason = |risk: &Risk| match risk {
         Risk::Eviction => {
-            "it evicts keys when its memory is full, so a lock can have two holders and a job can run again; set maxmemory-policy noeviction"
+            "it evicts keys when its memory is full, so a lock can have two holders and a job can run again; use a Redis that holds no cache, with maxmemory-policy noeviction"
         }
         _ => {
             "its INFO is forbidden or does not show restarts, so it can grant a held lock again; permit +info"
