@@ -85,7 +85,7 @@ mod keys {
                 let builder = || {
                     let builder = lock_tests::patient_builder();
                     let url = server.url().replacen("redis://", "redis+cluster://", 1);
-                    builder.node(url).prefix(prefix)
+                    builder.node(format!("{url}?replicas=0")).prefix(prefix)
                 };
                 let locks = builder().build().unwrap();
                 // Fencing tokens start with the time. This clock is far behind, so a larger token needs a second request.
