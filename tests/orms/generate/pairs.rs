@@ -113,10 +113,12 @@ fn function(number: usize, settings: &Settings, database: &str) -> String {
     }
     let bound = [("lease", "lease, "), ("transaction", "tx, ")];
     let bound: String = bound.iter().filter(|it| has(it.0)).map(|it| it.1).collect();
+    // The body of a transaction must not use its pool.
+    let pool = if has("transaction") { "" } else { "db" };
     format!(
         "#[distributed_lock({arguments})]
 async fn pair_{number}(order: Order, locks: LockManager, db: Pool) -> Result<Option<u64>, Failure> {{
-    work(({bound}order, locks, db)).await
+    work(({bound}order, locks, {pool})).await
 }}
 pub fn spawn_{number}(order: Order, locks: LockManager, db: Pool) {{
     tokio::spawn(pair_{number}(order, locks, db));
