@@ -25,7 +25,9 @@ struct Order {
 
 fn look_up(charges: &VecDeque<(String, u64, u64)>, id: &str) -> Option<Json<Value>> {
     let (_, number, cents) = charges.iter().find(|(known, ..)| known == id)?;
-    Some(Json(json!({"charge": number, "cents": cents, "status": "succeeded"})))
+    Some(Json(
+        json!({"charge": number, "cents": cents, "status": "succeeded"}),
+    ))
 }
 
 async fn charge(
