@@ -3,6 +3,7 @@
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use axum::extract::{Path, State};
 use lock_tests::allocator::live_bytes;
 use lock_tests::{DEADLINE, eventually_async};
 use sqlx::PgPool;
@@ -15,6 +16,14 @@ async fn plain(locks: &LockManager, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
+#[distributed_lock(key = "handler:{name}", ttl = "30s", wait = "10s", manager = locks, crate = runtime)]
+async fn handler(
+    State(locks): State<LockManager>,
+    Path(name): Path<&'static str>,
+) -> Result<(), Error> {
+    Ok(())
+}
+
 #[distributed_lock(key = "job:{name}", ttl = "30s", wait = "10s", tick = tick, on_busy = error, manager = locks, crate = runtime)]
 async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
     Ok(())
@@ -23,6 +32,20 @@ async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
 #[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "10s", remember = "24h", request = (), manager = locks, database = db, transaction = tx,
     crate = runtime)]
 async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64, Error> {
+    let insert = sqlx::query_scalar("INSERT INTO ledger VALUES ($1) RETURNING payment");
+    Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
+}
+
+// With `same-version`, both copies of this function share the template, which needs a `name`.
+#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{key}", name = "debit", ignore = [locks], manager = locks,
+    database = db, transaction = tx, crate = runtime)]
+async fn debit(
+    locks: LockManager,
+    db: PgPool,
+    account: &'static str,
+    key: String,
+    id: u32,
+) -> Result<i64, Error> {
     let insert = sqlx::query_scalar("INSERT INTO ledger VALUES ($1) RETURNING payment");
     Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
 }
@@ -89,8 +112,11 @@ impl Version {
         let start = Instant::now();
         match call {
             Call::Plain => plain(&locks, self.name).await?,
+            Call::Handler => handler(State(locks), Path(self.name)).await?,
             Call::Job => job(&locks, self.name, id).await?,
             Call::Transaction => assert_eq!(pay(locks, db, key, id).await?, i64::from(id)),
+            Call::Payment => assert_eq!(debit(locks, db, self.name, key, id).await?, i64::from(id)),
+            Call::Replay => assert_eq!(debit(locks, db, self.name, "retried".into(), 0).await?, 0),
         }
         Ok(start.elapsed())
     }

@@ -21,9 +21,7 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) async fn connect(prefix: &'static str, nodes: &[String], db: PgPool) -> Self {
-        let builder = LockManager::builder()
-            .prefix("")
-            .node_timeout(Duration::from_secs(5));
+        let builder = LockManager::builder().node_timeout(Duration::from_secs(5));
         let builder = nodes.iter().fold(builder, LockManagerBuilder::node);
         let locks = builder.prefix(prefix).build().expect("valid nodes");
         eventually_async(DEADLINE, "Redis answers", || locks.ready()).await;

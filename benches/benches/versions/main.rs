@@ -59,8 +59,11 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Clone, Copy)]
 enum Call {
     Plain,
+    Handler,
     Job,
     Transaction,
+    Payment,
+    Replay,
 }
 
 /// The times of the old version, and of the new one.
@@ -135,6 +138,7 @@ async fn measure() -> Result<(), Error> {
     );
     print_header(ROUNDS);
     versions.print_row("plain", Call::Plain).await?;
+    versions.print_row("axum handler", Call::Handler).await?;
     versions.print_row("job with `tick`", Call::Job).await?;
     for fsync in ["on", "off"] {
         postgres.query(&format!("ALTER SYSTEM SET fsync = {fsync}"));
@@ -145,7 +149,12 @@ async fn measure() -> Result<(), Error> {
         .await;
         let name = format!("transaction with `remember`, `fsync = {fsync}`");
         versions.print_row(&name, Call::Transaction).await?;
+        let name = format!("payment with `once_per`, `fsync = {fsync}`");
+        versions.print_row(&name, Call::Payment).await?;
     }
+    versions
+        .print_row("replay of a payment", Call::Replay)
+        .await?;
     println!(
         "\n| bytes of its future, and of a waiting call | the commit | this version |\n|---|---|---|"
     );
