@@ -17,10 +17,7 @@ async fn plain(locks: &LockManager, name: &str) -> Result<(), Error> {
 }
 
 #[distributed_lock(key = "handler:{name}", ttl = "30s", wait = "10s", manager = locks, crate = runtime)]
-async fn handler(
-    State(locks): State<LockManager>,
-    Path(name): Path<&'static str>,
-) -> Result<(), Error> {
+async fn handler(State(locks): State<LockManager>, Path(name): Path<String>) -> Result<(), Error> {
     Ok(())
 }
 
@@ -112,7 +109,7 @@ impl Version {
         let start = Instant::now();
         match call {
             Call::Plain => plain(&locks, self.name).await?,
-            Call::Handler => handler(State(locks), Path(self.name)).await?,
+            Call::Handler => handler(State(locks), Path(self.name.into())).await?,
             Call::Job => job(&locks, self.name, id).await?,
             Call::Transaction => assert_eq!(pay(locks, db, key, id).await?, i64::from(id)),
             Call::Payment => assert_eq!(debit(locks, db, self.name, key, id).await?, i64::from(id)),

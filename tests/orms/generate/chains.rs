@@ -6,14 +6,14 @@ use crate::{DRIVERS, Driver, NO_DRIVER};
 const WITHOUT_DATABASE: [&str; 4] = [
     "",
     "on_cancel = finish",
-    r#"remember = "24h""#,
-    r#"remember = "24h", on_cancel = stop"#,
+    r#"remember = "24h", request = ()"#,
+    r#"remember = "24h", request = (), on_cancel = stop"#,
 ];
 
 const WITH_DATABASE: [&str; 3] = [
-    r#"remember = "24h", database = DATABASE"#,
+    r#"remember = "24h", request = (), database = DATABASE"#,
     "database = DATABASE, transaction = _tx",
-    r#"remember = "24h", database = DATABASE, transaction = _tx"#,
+    r#"remember = "24h", request = (), database = DATABASE, transaction = _tx"#,
 ];
 
 /// Its callers need a number, so one more function stands between them.
@@ -86,7 +86,13 @@ pub fn above_attributes(chains: &[Chain]) -> String {
         let of_kind = |(kind, arguments): (usize, &&str)| {
             let attribute =
                 format!(r#"#[distributed_lock(key = "order", ttl = "8s", {arguments})]"#);
-            let innermost = function(&attribute, 0, "drop(db); Ok(0)");
+            // The body of a transaction must not use its pool.
+            let body = if arguments.contains("transaction") {
+                "Ok(0)"
+            } else {
+                "drop(db); Ok(0)"
+            };
+            let innermost = function(&attribute, 0, body);
             modules(driver, &kind.to_string(), &innermost, chains)
         };
         all.iter().enumerate().map(of_kind).collect()
