@@ -157,7 +157,7 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
     }
     #[distributed_lock(key = "seat", on_cancel = stop)]
     #[distributed_lock(key = "hall")]
-    async fn stops(State(shop): State<Shop>) -> Result<(), LockError> {
+    async fn stops(State(shop): State<Shop>, _: Json<&'static str>) -> Result<(), LockError> {
         shop.write_twice(5).await
     }
     #[distributed_lock(key = "hall")]
@@ -171,6 +171,6 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
         1
     );
     assert_eq!(writes(async |shop| borrows(&shop, Path(1)).await).await, 1);
-    assert_eq!(writes(|shop| stops(State(shop))).await, 1);
+    assert_eq!(writes(|shop| stops(State(shop), Json(""))).await, 1);
     assert_eq!(writes(around).await, 1);
 }
