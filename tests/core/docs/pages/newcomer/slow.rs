@@ -281,13 +281,10 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
     )
     .await;
 
-    let readme = read(&repository().join("README.md"));
-    let filter = readme
-        .split('`')
-        .find_map(|code| code.strip_prefix("RUST_LOG="));
+    // This filter leaves out the library.
     for (nodes, error) in [("memory()", "no paper"), (&wrong, "password")] {
         let mut command = project.command(Some(nodes));
-        command.env("RUST_LOG", filter.unwrap());
+        command.env("RUST_LOG", "shop=debug");
         line_with(&mut Peer::start(command), error).await;
     }
 }
