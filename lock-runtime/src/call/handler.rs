@@ -60,14 +60,15 @@ impl Handler {
         Movable(Some(Box::pin(body)))
     }
 
-    pub fn run<'a, F>(
+    pub fn run<'a, F, T>(
         self,
         guard: &'a mut Guard,
         body: Pin<&'a mut Movable<F>>,
-        error_text: fn(&F::Output) -> Option<String>,
+        error_text: fn(&T) -> Option<String>,
     ) -> HandlerRun<'a, F>
     where
-        F: Future<Output: Send + 'static> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
+        F: Future<Output = T> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
+        T: Send + 'static,                      // If this is no handler, add `on_cancel = stop`.
     {
         HandlerRun {
             run: guard.run(body),

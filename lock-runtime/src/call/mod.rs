@@ -223,17 +223,21 @@ impl Guard {
 
     /// Runs [`complete`](Self::complete) in a task. Once started, the task continues even if the returned future is
     /// dropped.
-    pub fn spawn<S: Store, F, V>(
+    ///
+    /// The generated closures select methods by the type of their argument. The next trait solver knows that type in
+    /// time only if it is a parameter such as `T`, and not if it is `F::Output`.
+    pub fn spawn<S: Store, F, T, V>(
         self,
         store: S,
         body: F,
-        is_success: fn(&F::Output) -> bool,
+        is_success: fn(&T) -> bool,
         value: V,
-        error_text: fn(&F::Output) -> Option<String>,
-    ) -> impl Future<Output = Result<Ran<F::Output>, LockError>> + Send
+        error_text: fn(&T) -> Option<String>,
+    ) -> impl Future<Output = Result<Ran<T>, LockError>> + Send
     where
-        F: Future<Output: Send + 'static> + Send + 'static,
-        V: Encode<F::Output> + Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+        T: Send + 'static,
+        V: Encode<T> + Send + 'static,
     {
         let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
         let work = move |guard: Self| guard.complete(store, body, is_success, value);
@@ -243,13 +247,13 @@ impl Guard {
 
     /// Runs the body, stores its result and releases the lock (steps 3 to 5). Storing starts in the same poll that
     /// completes the body, so the call cannot be cancelled between the two.
-    pub async fn complete<S: Store, F: Future, V: Encode<F::Output>>(
+    pub async fn complete<S: Store, F: Future<Output = T>, T, V: Encode<T>>(
         mut self,
         store: S,
         body: F,
-        is_success: fn(&F::Output) -> bool,
+        is_success: fn(&T) -> bool,
         value: V,
-    ) -> Result<Ran<F::Output>, LockError> {
+    ) -> Result<Ran<T>, LockError> {
         let mut output = {
             let body = pin!(body);
             self.run(body).await

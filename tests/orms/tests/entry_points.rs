@@ -17,4 +17,17 @@ async fn job() -> Result<(), LockError> {
     Ok(())
 }
 
+// The generated code must know in time that this type does not implement `Error`.
+type Boxed = Box<dyn std::error::Error + Send + Sync>;
+
+#[distributed_lock(key = "task", on_cancel = finish)]
+pub async fn finishes() -> Result<(), Boxed> {
+    Ok(())
+}
+
+#[distributed_lock(key = "handler")]
+pub async fn handler(_: axum::extract::Path<u8>) -> Result<(), Boxed> {
+    Ok(())
+}
+
 include!(concat!(env!("OUT_DIR"), "/entry_points.rs"));
