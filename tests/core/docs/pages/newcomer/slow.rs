@@ -7,7 +7,7 @@ use crate::docs::pages::text::{block, read, repository};
 use futures_util::future::join_all;
 use lock_tests::http::{ask, send, send_half_a_request};
 use lock_tests::processes::{Peer, stops};
-use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually_async};
+use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually, eventually_async};
 
 /// The `cargo add` lines for a section of the README. Those of the first program come first.
 fn readme_lines(heading: &str) -> String {
@@ -285,7 +285,10 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
     for (nodes, error) in [("memory()", "no paper"), (&wrong, "password")] {
         let mut command = project.command(Some(nodes));
         command.env("RUST_LOG", "shop=debug");
-        line_with(&mut Peer::start(command), error).await;
+        let stderr = tempfile::NamedTempFile::new().unwrap();
+        command.stderr(stderr.reopen().unwrap());
+        let _job = Peer::start(command);
+        eventually(DEADLINE, error, || read(stderr.path()).contains(error)).await;
     }
 }
 
