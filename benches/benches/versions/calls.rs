@@ -34,7 +34,7 @@ async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64
 }
 
 // With `same-version`, both copies of this function share the template, which needs a `name`.
-#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{key}", name = "debit", ignore = [locks], manager = locks,
+#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{key}", name = "debit", ignore = [locks, id], manager = locks,
     database = db, transaction = tx, crate = runtime)]
 async fn debit(
     locks: LockManager,
@@ -63,6 +63,8 @@ pub(crate) struct Version {
     locks: LockManager,
     db: PgPool,
     calls: u32,
+    /// The result that each replay must return. A body that ran again would return its own `id`.
+    replayed: Option<i64>,
 }
 
 impl Version {
@@ -83,6 +85,7 @@ impl Version {
             locks,
             db,
             calls: 0,
+            replayed: None,
         })
     }
 
@@ -113,7 +116,10 @@ impl Version {
             Call::Job => job(&locks, self.name, id).await?,
             Call::Transaction => assert_eq!(pay(locks, db, key, id).await?, i64::from(id)),
             Call::Payment => assert_eq!(debit(locks, db, self.name, key, id).await?, i64::from(id)),
-            Call::Replay => assert_eq!(debit(locks, db, self.name, "retried".into(), 0).await?, 0),
+            Call::Replay => {
+                let result = debit(locks, db, self.name, "retried".into(), id).await?;
+                assert_eq!(result, *self.replayed.get_or_insert(result));
+            }
         }
         Ok(start.elapsed())
     }

@@ -224,8 +224,8 @@ impl Guard {
     /// Runs [`complete`](Self::complete) in a task. Once started, the task continues even if the returned future is
     /// dropped.
     ///
-    /// The generated closures select methods by the type of their argument. The next trait solver knows that type in
-    /// time only if it is a parameter such as `T`, and not if it is `F::Output`.
+    /// The output is a type parameter here, in `complete` and in `Handler::run`, because the generated closures resolve
+    /// methods on it. The next trait solver would type-check them before it has normalized `F::Output`.
     pub fn spawn<S: Store, F, T, V>(
         self,
         store: S,

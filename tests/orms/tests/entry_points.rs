@@ -17,7 +17,7 @@ async fn job() -> Result<(), LockError> {
     Ok(())
 }
 
-// The generated code must know in time that this type does not implement `Error`.
+// This type does not implement `Error`, so these functions compile only if it is inferred before method resolution.
 type Boxed = Box<dyn std::error::Error + Send + Sync>;
 
 #[distributed_lock(key = "task", on_cancel = finish)]
