@@ -1,6 +1,7 @@
 //! `once_per`: its stored format, its defaults, and its declines.
 
 mod advice;
+mod amounts;
 mod borrows;
 mod large;
 mod lock_key;

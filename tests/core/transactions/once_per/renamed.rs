@@ -75,3 +75,78 @@ async fn a_field_that_is_added_removed_or_aliased_still_replays() {
     let items = (0..20).flat_map(|id| [Item::Book { id, note: None }, Item::Pen(id)]);
     assert!(replays::<std::collections::HashSet<Item>>(json!(items.collect::<Vec<_>>())).await);
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Money {
+    cents: u64,
+    currency: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(from = "Both")]
+struct Migrated {
+    total: Money,
+    voucher: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Both {
+    New {
+        total: Money,
+        voucher: Option<String>,
+    },
+    Old {
+        #[serde(default)]
+        cents: u64,
+        voucher: Option<String>,
+    },
+}
+
+impl From<Both> for Migrated {
+    fn from(both: Both) -> Self {
+        match both {
+            Both::New { total, voucher } => Self { total, voucher },
+            Both::Old { cents, voucher } => {
+                let currency = "EUR".to_owned();
+                let total = Money { cents, currency };
+                Self { total, voucher }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_field_that_the_type_converts_still_replays() {
+    for stored in [
+        json!({"cents": 5, "voucher": "A"}),
+        json!({"cents": 5}),
+        json!({"cents": 0, "voucher": "A"}),
+        json!({"cents": 5, "voucher": "A", "tip": 1}),
+    ] {
+        assert!(replays::<Migrated>(stored.clone()).await, "{stored}");
+    }
+    let many: Vec<_> = (0..2000).map(|cents| json!({"cents": cents})).collect();
+    assert!(replays::<Vec<Migrated>>(json!(many)).await);
+}
+
+#[tokio::test]
+async fn a_rename_is_unreadable_whatever_else_the_result_has() {
+    #[derive(Serialize, Deserialize)]
+    struct Aliased {
+        #[serde(alias = "old")]
+        new: Receipt,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Random {
+        #[serde(default = "random")]
+        id: u64,
+    }
+    fn random() -> u64 {
+        fastrand::u64(..)
+    }
+
+    assert!(!replays::<Migrated>(json!({"cents": 5, "code": "A"})).await);
+    assert!(!replays::<Aliased>(json!({"old": {"code": "A"}})).await);
+    assert!(!replays::<Random>(json!({"number": 1})).await);
+}

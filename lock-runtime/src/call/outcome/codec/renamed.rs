@@ -3,48 +3,167 @@
 //! It compares the stored JSON with that of the value which was read from it. Asking the deserializer what it has ignored
 //! would miss tagged enums and flattened structs, because serde buffers their fields.
 
-use serde_json::{Map, Value};
+use std::collections::HashMap;
 
-/// `again` is the JSON of the value that was read from `stored`.
-pub(super) fn loses_value(stored: &[u8], again: &[u8]) -> bool {
-    match (
+use serde_json::{Map, Value, json};
+
+use super::scalar::hash;
+
+/// The most kinds of field for which one replay reads its result again. Any further ones count as ignored.
+const MAX_PROBES: usize = 64;
+
+type Object = Map<String, Value>;
+
+/// `again` is the JSON of the value that was read from `stored`. `reads_alike` says whether some JSON gives that value too.
+pub(super) fn loses_value(
+    stored: &[u8],
+    again: &[u8],
+    reads_alike: &dyn Fn(&[u8]) -> bool,
+) -> bool {
+    let (Ok(stored), Ok(again)) = (
         serde_json::from_slice(stored),
         serde_json::from_slice(again),
-    ) {
-        (Ok(stored), Ok(again)) => loses(&stored, &again),
-        _ => false,
+    ) else {
+        return false;
+    };
+    let mut comparison = Comparison {
+        stored: &stored,
+        reads_alike,
+        ignored: HashMap::new(),
+    };
+    comparison.loses("", &stored, &again)
+}
+
+/// Each `path` is the JSON pointer of a part of the stored result.
+struct Comparison<'a> {
+    stored: &'a Value,
+    reads_alike: &'a dyn Fn(&[u8]) -> bool,
+    /// Whether a field is ignored, by the hash of its name and those of its neighbours. A list's elements share an entry.
+    ignored: HashMap<u64, bool>,
+}
+
+impl Comparison<'_> {
+    fn loses(&mut self, path: &str, stored: &Value, again: &Value) -> bool {
+        match (stored, again) {
+            (Value::Object(stored), Value::Object(again)) => {
+                self.has_renamed_field(path, stored, again)
+                    || self.loses_result(path, stored, again)
+                    || shared(stored, again)
+                        .any(|(name, one, other)| self.loses(&inside(path, name), one, other))
+            }
+            (Value::Array(stored), Value::Array(again)) => {
+                let mut pairs = stored.iter().zip(again).enumerate();
+                pairs.any(|(index, (one, other))| {
+                    let path = format!("{path}/{index}");
+                    // The elements of a set can come back in another order.
+                    self.loses(&path, one, other)
+                        && !again.iter().any(|other| self.reappears(&path, one, other))
+                })
+            }
+            _ => false,
+        }
+    }
+
+    /// A field that was only added or only removed does not count. Neither does one with an `alias`, whose value reappears
+    /// under the new name, nor one that the type converts, as with `#[serde(from)]`.
+    fn has_renamed_field(&mut self, path: &str, stored: &Object, again: &Object) -> bool {
+        let mut gained: Vec<_> = only_in(again, stored).map(|(_, value)| value).collect();
+        let mut missing = Vec::new();
+        for (name, value) in only_in(stored, again) {
+            let path = inside(path, name);
+            match gained
+                .iter()
+                .position(|it| self.reappears(&path, value, it))
+            {
+                Some(at) => drop(gained.swap_remove(at)),
+                None if is_empty(value) => {}
+                None => missing.push((name, path, value)),
+            }
+        }
+        if gained.is_empty() {
+            return false;
+        }
+
+        let (mut is_lost, mut is_converted) = (false, false);
+        for (name, inner, value) in missing {
+            if self.is_ignored(path, name, stored, again) {
+                is_lost = true;
+            } else if gained.iter().any(|it| self.loses(&inner, value, it)) {
+                return true;
+            } else {
+                is_converted = true;
+            }
+        }
+        // A conversion explains one new field. Any other may be the new name of the lost one.
+        is_lost && gained.len() > usize::from(is_converted)
+    }
+
+    /// Whether a stored `Result` was read as a struct that ignores it, as happens after a newtype around it is removed.
+    fn loses_result(&mut self, path: &str, stored: &Object, again: &Object) -> bool {
+        let Some((name, value)) = only_in(stored, again).next() else {
+            return false;
+        };
+        if stored.len() > 1 || !matches!(name, "Ok" | "Err") {
+            return false;
+        }
+        let inner = inside(path, name);
+        let is_aliased =
+            !value.is_null() && again.values().any(|it| self.reappears(&inner, value, it));
+        !is_aliased && self.is_ignored(path, name, stored, again)
+    }
+
+    /// Whether `again` is the `stored` value, apart from fields that were added, removed or aliased inside it.
+    fn reappears(&mut self, path: &str, stored: &Value, again: &Value) -> bool {
+        match (stored, again) {
+            (Value::Object(stored), Value::Object(again)) => {
+                (stored.is_empty() || !again.is_empty())
+                    && !self.has_renamed_field(path, stored, again)
+                    && shared(stored, again)
+                        .all(|(name, one, other)| self.reappears(&inside(path, name), one, other))
+            }
+            (Value::Array(one), Value::Array(other)) => {
+                one.len() == other.len() && !self.loses(path, stored, again)
+            }
+            _ => stored == again,
+        }
+    }
+
+    fn is_ignored(&mut self, path: &str, name: &str, stored: &Object, again: &Object) -> bool {
+        let neighbours: [Vec<_>; 2] = [stored, again].map(|it| it.keys().collect());
+        let kind = hash((name, neighbours));
+        if let Some(is_ignored) = self.ignored.get(&kind) {
+            return *is_ignored;
+        }
+        if self.ignored.len() >= MAX_PROBES {
+            return true;
+        }
+
+        let is_ignored = self.probe(path, name);
+        self.ignored.insert(kind, is_ignored);
+        is_ignored
+    }
+
+    /// Reads the result again, to see whether the type ignores this field.
+    fn probe(&self, path: &str, name: &str) -> bool {
+        let reads_alike_after = |edit: &dyn Fn(&mut Object) -> Option<Value>| {
+            let mut edited = self.stored.clone();
+            let parent = edited.pointer_mut(path).and_then(Value::as_object_mut);
+            parent.and_then(edit);
+            (self.reads_alike)(edited.to_string().as_bytes())
+        };
+        // If even the unedited result reads differently, as with a random default, no edit proves that the field is used.
+        if !reads_alike_after(&|_| None) {
+            return true;
+        }
+        // The second edit reveals a field that is used, but whose value happens to be its default.
+        reads_alike_after(&|parent| parent.remove(name))
+            && reads_alike_after(&|parent| parent.insert(name.to_owned(), json!([[], ""])))
     }
 }
 
-fn loses(stored: &Value, again: &Value) -> bool {
-    match (stored, again) {
-        (Value::Object(stored), Value::Object(again)) => {
-            has_renamed_field(stored, again)
-                || loses_result(stored, again)
-                || shared(stored, again).any(|(one, other)| loses(one, other))
-        }
-        (Value::Array(stored), Value::Array(again)) => {
-            // The elements of a set can come back in another order.
-            let has_moved = |one| again.iter().any(|other| reappears(one, other));
-            let mut pairs = stored.iter().zip(again);
-            pairs.any(|(one, other)| loses(one, other) && !has_moved(one))
-        }
-        _ => false,
-    }
-}
-
-/// A field that was only added or only removed does not count. Neither does one with an `alias`, whose value reappears
-/// under the new name.
-fn has_renamed_field(stored: &Map<String, Value>, again: &Map<String, Value>) -> bool {
-    let mut gained: Vec<_> = only_in(again, stored).collect();
-    let mut is_lost = false;
-    for vanished in only_in(stored, again) {
-        match gained.iter().position(|value| reappears(vanished, value)) {
-            Some(at) => drop(gained.swap_remove(at)),
-            None => is_lost |= !is_empty(vanished),
-        }
-    }
-    is_lost && !gained.is_empty()
+/// Extends a JSON pointer by a field.
+fn inside(path: &str, name: &str) -> String {
+    format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"))
 }
 
 fn is_empty(value: &Value) -> bool {
@@ -57,42 +176,15 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Whether a stored `Result` was read as a struct that ignores it, as happens after a newtype around it is removed.
-fn loses_result(stored: &Map<String, Value>, again: &Map<String, Value>) -> bool {
-    let is_aliased =
-        |value: &Value| !value.is_null() && again.values().any(|it| reappears(value, it));
-    let is_lost =
-        |name| !again.contains_key(name) && stored.get(name).is_some_and(|it| !is_aliased(it));
-    stored.len() == 1 && (is_lost("Ok") || is_lost("Err"))
-}
-
-/// Whether `again` is the `stored` value, apart from fields that were added, removed or aliased inside it.
-fn reappears(stored: &Value, again: &Value) -> bool {
-    match (stored, again) {
-        (Value::Object(stored), Value::Object(again)) => {
-            (stored.is_empty() || !again.is_empty())
-                && !has_renamed_field(stored, again)
-                && shared(stored, again).all(|(one, other)| reappears(one, other))
-        }
-        (Value::Array(one), Value::Array(other)) => {
-            one.len() == other.len() && !loses(stored, again)
-        }
-        _ => stored == again,
-    }
-}
-
-fn only_in<'a>(
-    one: &'a Map<String, Value>,
-    other: &Map<String, Value>,
-) -> impl Iterator<Item = &'a Value> {
+fn only_in<'a>(one: &'a Object, other: &Object) -> impl Iterator<Item = (&'a str, &'a Value)> {
     let fields = one.iter().filter(|(name, _)| !other.contains_key(*name));
-    fields.map(|(_, value)| value)
+    fields.map(|(name, value)| (&**name, value))
 }
 
 fn shared<'a>(
-    one: &'a Map<String, Value>,
-    other: &'a Map<String, Value>,
-) -> impl Iterator<Item = (&'a Value, &'a Value)> {
+    one: &'a Object,
+    other: &'a Object,
+) -> impl Iterator<Item = (&'a str, &'a Value, &'a Value)> {
     one.iter()
-        .filter_map(|(name, value)| Some((value, other.get(name)?)))
+        .filter_map(|(name, value)| Some((&**name, value, other.get(name)?)))
 }

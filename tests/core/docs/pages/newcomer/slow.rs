@@ -439,3 +439,20 @@ async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
     fleet.servers()[0].kill();
     assert_eq!(ask(&address, "POST /buy/2", "").await.status, 503);
 }
+
+/// The feature changes how `serde_json` reads every number, so it needs a project of its own.
+#[test]
+fn a_decimal_with_arbitrary_precision_is_stored() {
+    let lines = r#"cargo add lock-runtime --git "$REPOSITORY" --features remember
+        cargo add tokio serde fastrand --features tokio/macros,tokio/rt,serde/derive
+        cargo add rust_decimal --features serde-with-arbitrary-precision"#;
+    let project = Project::new("decimals", &lines.replace("        ", ""));
+    project.build(include_str!("slow/decimals.rs"));
+
+    // Without a transaction, a result that changes is reported on stderr.
+    let output = project.command(None).output().unwrap();
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
+}

@@ -1,0 +1,42 @@
+//! Checks that a retry would get the value that the first caller gets.
+
+use std::any::type_name;
+use std::mem::discriminant;
+
+use serde::Serialize;
+
+use super::leaves::difference;
+
+const CHANGES: &str = "changes when it is read from JSON. For an untagged enum, reorder the variants or add `deny_unknown_fields`, \
+    which keeps the JSON of a deployed function. Variants of one shape need a tag, in the two rollouts of \
+    docs/operations/rollouts.md. Other causes are NaN or infinity in an `Option`, `skip_deserializing`, and a flattened `Option` or \
+    map that takes other fields";
+
+/// Explains how `again`, which was read from the JSON of `value`, differs from it. The text never shows a value.
+pub(super) fn change<T: Serialize>(
+    value: &T,
+    again: &T,
+    is_same_variant: fn(&T, &T) -> bool,
+) -> Option<String> {
+    let field = if is_same_variant(value, again) {
+        difference(value, again)?.field
+    } else {
+        String::new()
+    };
+    let part = if field.is_empty() {
+        "it".to_owned()
+    } else {
+        format!("its field `{field}`")
+    };
+    Some(format!(
+        "a retry would get another value, because {part} {CHANGES}"
+    ))
+}
+
+/// Compares discriminants, because the variants of an untagged enum can serialize identically. Those of `Cow` are
+/// equivalent, and so are `None` and `Some(None)`.
+pub(crate) fn is_same_variant<T>(one: &T, other: &T) -> bool {
+    let exempt = ["alloc::borrow::Cow<", "core::option::Option<"];
+    discriminant(one) == discriminant(other)
+        || exempt.iter().any(|it| type_name::<T>().starts_with(it))
+}
