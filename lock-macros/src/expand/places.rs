@@ -58,6 +58,11 @@ impl Place {
         }
     }
 
+    /// Whether no field or method follows the variable.
+    pub(super) fn is_whole(&self) -> bool {
+        self.fields.is_empty()
+    }
+
     /// Whether this is `other` or a part of it, if both have the same variable.
     pub(super) fn is_within(&self, other: &Self) -> bool {
         self.fields.starts_with(&other.fields)

@@ -52,7 +52,15 @@ pub(super) fn check_queries(
         let Some(pool) = pools.iter().find(|pool| used.is_within(pool)) else {
             continue;
         };
+        let may_hold_more = pool.is_whole() && (variable == "self" || !used.is_whole());
         let pool = pool.text(variable);
+        let help = if may_hold_more {
+            format!(
+                "help: if `{pool}` only dereferences to the pool, name the field that holds it, as in `database = {pool}.pool`, which is safe for a deployed function\n"
+            )
+        } else {
+            String::new()
+        };
         let tx = options.transaction.to_token_stream();
         let remedy = if options.once_per.is_some() {
             "pass the pool again as another parameter, and list that in `ignore`"
@@ -61,7 +69,7 @@ pub(super) fn check_queries(
         };
         let problem = format!(
             "with `transaction`, the body cannot use `{pool}`, because a query on the pool would commit separately: run queries on `{tx}`, also in helpers\n\
-             note: for a deliberate write outside the transaction, {remedy}. Both remedies are safe for a deployed function\n\
+             {help}note: for a deliberate write outside the transaction, {remedy}. Both remedies are safe for a deployed function\n\
              note: if this is another variable or a label of that name, rename it"
         );
         return Err(Error::new(used.variable.span(), problem));

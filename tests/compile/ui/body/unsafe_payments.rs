@@ -51,7 +51,37 @@ async fn without_request(id: u32) -> Result<u32, LockError> {
     Ok(id)
 }
 
+struct Ledger<D> {
+    pool: std::sync::Arc<D>,
+}
+
+impl<D> std::ops::Deref for Ledger<D> {
+    type Target = D;
+
+    fn deref(&self) -> &D {
+        &self.pool
+    }
+}
+
+impl<D: Database> Ledger<D> {
+    fn book(&self) -> u32 {
+        1
+    }
+
+    #[distributed_lock(key = "k", database = self, transaction = _tx)]
+    async fn is_its_pool(&self) -> Result<u32, LockError> {
+        Ok(self.book())
+    }
+}
+
 // The remaining functions are correct.
+
+impl<D: Database> Ledger<D> {
+    #[distributed_lock(key = "l", database = self.pool, transaction = _tx)]
+    async fn names_its_pool(&self) -> Result<u32, LockError> {
+        Ok(self.book())
+    }
+}
 
 impl<D: Database> Shop<D> {
     #[distributed_lock(once_per = "f:{self.account.id}:{id}", ignore = [self.cents, self.add_bonus()], database = self.pool, transaction = _tx)]
