@@ -3,7 +3,7 @@
 //! The generated code calls one of these traits. If the return type does not implement it, the compiler shows the
 //! trait's diagnostic, which explains what to write instead.
 
-use super::report::print_unless_logged;
+use super::report::report_unreturned;
 use crate::error::LockError;
 
 /// Produces the return value from an `on_busy` or `on_error` handler. It is implemented for every type.
@@ -118,7 +118,7 @@ impl FromOutage for () {
         // Panic in debug builds if no manager is configured, so that a test cannot pass without running the body.
         let is_unconfigured = matches!(error, LockError::NotConfigured { .. });
         assert!(!is_unconfigured || !cfg!(debug_assertions), "{error}");
-        print_unless_logged(name, &error);
+        report_unreturned(name, &error);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::report::{Wait, log_acquisition, print_unless_logged};
+use super::report::{Wait, log_acquisition, report_unreturned};
 use super::shared_keys;
 use crate::error::LockError;
 use crate::jobs;
@@ -84,14 +84,14 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             .acquire_lease(options, &metrics, attempts)
             .await
     };
+    log_acquisition(request.options.name, &lease, wait.attempts);
     // `lead` and `repeat` try again, instead of returning the error.
     if let Err(NotAcquired::Error(error)) = &lease
         && (request.options.role == Role::Leader
             || request.options.is_job() && Reports::current().is_some())
     {
-        print_unless_logged(request.options.name, error);
+        report_unreturned(request.options.name, error);
     }
-    log_acquisition(request.options.name, &lease, wait.attempts);
     lease
 }
 

@@ -1,5 +1,6 @@
 //! The manager that guarded functions use, unless the attribute names another one.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 
 use once_cell::sync::OnceCell;
@@ -37,6 +38,17 @@ pub(super) fn implicit_beside(manager: &Arc<ManagerInner>) -> Option<&'static Ar
     }
     let implicit = INSTALLED.get().filter(|installed| installed.is_implicit)?;
     Some(&implicit.manager.inner).filter(|other| !Arc::ptr_eq(other, manager))
+}
+
+/// Whether guarded functions here use a manager that was not installed, and whose shutdown has finished.
+pub(crate) fn has_stopped_without_install() -> bool {
+    let global = match INSTALLED.get() {
+        _ if scoped().is_some() => None,
+        Some(installed) if installed.is_implicit => Some(Arc::clone(&installed.manager.inner)),
+        Some(_) => None,
+        None => STOPPING.locked().upgrade(),
+    };
+    global.is_some_and(|manager| manager.has_shut_down.load(Ordering::Acquire))
 }
 
 /// Installs the global manager that guarded functions use.

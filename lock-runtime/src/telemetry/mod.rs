@@ -39,4 +39,4 @@ pub(crate) use span::{CallSpan, has_subscriber};
 #[cfg(test)]
 pub(crate) use stats::Counter;
 pub(crate) use stats::Counters;
-pub(crate) use stderr::{log_or_print, logs_errors, print};
+pub(crate) use stderr::{Watched, log_or_print, print};

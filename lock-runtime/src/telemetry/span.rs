@@ -4,6 +4,7 @@
 //! If no subscriber is interested, there is no span. A subscriber can log a line when a span is opened, entered, left or
 //! closed, so each of these steps contains its panic.
 
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,7 @@ use tracing::field::{Empty, display};
 use tracing::span::Span;
 use tracing::subscriber::NoSubscriber;
 
-use super::{AcquisitionOutcome, contain_panic};
+use super::{AcquisitionOutcome, Watched, contain_panic, log};
 use crate::key::LockKey;
 use crate::util::fmt::Escaped;
 use crate::util::time;
@@ -59,12 +60,11 @@ impl CallSpan {
         let Some(span) = contain_panic(open).filter(|span| !span.is_disabled()) else {
             return Self(None);
         };
-        if tracing::enabled!(target: "lock_runtime", tracing::Level::DEBUG) {
-            let keys: Vec<_> = keys
-                .iter()
-                .map(|key| Escaped(key.as_str()).to_string())
-                .collect();
-            span.record("key", display(keys.join(", ")));
+        // Asking whether `DEBUG` is enabled would disturb per-layer filters, as `stderr.rs` explains.
+        let key = Watched::new(Keys(keys));
+        log!(debug, target: "lock_runtime", name, %key, "call started");
+        if key.was_formatted() {
+            span.record("key", display(key));
         }
         Self(Some(Arc::new(OpenSpan {
             span,
@@ -110,6 +110,18 @@ impl CallSpan {
         if let Some(open) = &self.0 {
             open.end(outcome);
         }
+    }
+}
+
+struct Keys<'a>(&'a [LockKey]);
+
+impl fmt::Display for Keys<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, key) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { ", " };
+            write!(f, "{separator}{}", Escaped(key.as_str()))?;
+        }
+        Ok(())
     }
 }
 

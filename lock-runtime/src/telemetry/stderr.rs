@@ -1,34 +1,53 @@
-//! Prints the errors that no caller receives to stderr, unless a logger accepts them.
+//! Prints the errors that no caller receives to stderr, unless a logger formats them.
+//!
+//! Nothing here asks whether an event is enabled. A layer that prints nothing can enable it, and the question leaves state in
+//! per-layer filters that makes them drop the service's next line.
 
-use std::fmt::{Debug, Write as _};
+use std::cell::Cell;
+use std::fmt::{self, Debug, Display, Write as _};
 use std::io::{Write, stderr};
 
 use crate::util::fmt::Escaped;
 
-/// Whether a logger accepts an error from the current module. Without a subscriber, tracing uses the `log` crate.
-macro_rules! logs_errors {
-    () => {
-        $crate::telemetry::contain_panic(|| {
-            tracing::event_enabled!(tracing::Level::ERROR)
-                || !$crate::telemetry::has_subscriber()
-                    && tracing::log::log_enabled!(tracing::log::Level::Error)
-        })
-        .unwrap_or(false)
-    };
+/// A part of an event, which records whether a logger has formatted it.
+pub(crate) struct Watched<T> {
+    value: T,
+    was_formatted: Cell<bool>,
+}
+
+impl<T> Watched<T> {
+    pub(crate) fn new(value: T) -> Self {
+        let was_formatted = Cell::new(false);
+        Self {
+            value,
+            was_formatted,
+        }
+    }
+
+    pub(crate) fn was_formatted(&self) -> bool {
+        self.was_formatted.get()
+    }
+}
+
+impl<T: Display> Display for Watched<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.was_formatted.set(true);
+        self.value.fmt(f)
+    }
 }
 
 /// Like `log!`, for a problem that only this line reveals. Its fields must be variables.
 macro_rules! log_or_print {
     ($level:ident, $($field:ident,)* $message:literal) => {{
-        // Ask first, because the question leaves state in per-layer filters that only an event clears.
-        if !$crate::telemetry::logs_errors!() {
+        let message = $crate::telemetry::Watched::new($message);
+        $crate::telemetry::contain_panic(|| tracing::$level!($($field,)* "{}", message));
+        if !message.was_formatted() {
             $crate::telemetry::print($message, &[$((stringify!($field), &$field)),*]);
         }
-        $crate::telemetry::contain_panic(|| tracing::$level!($($field,)* $message));
     }};
 }
 
-pub(crate) use {log_or_print, logs_errors};
+pub(crate) use log_or_print;
 
 pub(crate) fn print(message: &str, fields: &[(&str, &dyn Debug)]) {
     let mut line = format!("ERROR lock_runtime: {message}");
