@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getsid};
 
 use super::group::Group;
 use crate::exit::warn;
@@ -32,12 +32,15 @@ struct Tree {
     root: Pid,
     /// When the guard started. Older descendants, such as a daemon from an earlier run, do not belong to this run.
     since: u64,
+    /// If set, only the processes in this session count.
+    session: Option<Pid>,
 }
 
 struct Process {
     pid: Pid,
     parent: Pid,
     group: Group,
+    session: Pid,
     name: String,
     started: u64,
     /// The signals that it catches or blocks, one bit each.
@@ -53,6 +56,11 @@ impl Process {
     }
 }
 
+/// Whether a terminal sends this termination signal. A daemon leaves the session to be safe from these.
+pub(super) fn is_from_terminal(signal: Signal) -> bool {
+    matches!(signal, Signal::SIGHUP | Signal::SIGINT | Signal::SIGQUIT)
+}
+
 /// Makes this process the parent of its orphaned descendants, which keeps them in its tree and lets it reap them.
 pub(super) fn adopt_orphans() {
     #[cfg(target_os = "linux")]
@@ -61,7 +69,11 @@ pub(super) fn adopt_orphans() {
 
 impl Processes {
     pub(super) fn new(group: Group, guard: Pid) -> Self {
-        let tree = system::start_time(guard).map(|since| Tree { root: guard, since });
+        let tree = system::start_time(guard).map(|since| Tree {
+            root: guard,
+            since,
+            session: None,
+        });
         Self { group, tree }
     }
 
@@ -73,15 +85,26 @@ impl Processes {
     }
 
     /// Leaves the processes outside the group alone from now on.
-    pub(super) fn spare_daemons(&mut self) {
+    pub(super) fn spare_other_groups(&mut self) {
         self.tree = None;
+    }
+
+    /// Leaves the processes outside the command's session alone from now on. A daemon has its own session, whereas a step
+    /// under `timeout` has only its own group.
+    pub(super) fn spare_daemons(&mut self) {
+        if let Some(tree) = &mut self.tree {
+            tree.session = getsid(None).ok();
+        }
     }
 
     /// Sends a termination signal, followed by SIGCONT, because a suspended process handles signals only once it resumes.
     ///
     /// Outside the group, it skips the processes that get the signal from another, because a second signal makes many
     /// programs skip their cleanup.
-    pub(super) fn terminate_with(self, signal: Signal) {
+    pub(super) fn terminate_with(mut self, signal: Signal) {
+        if is_from_terminal(signal) {
+            self.spare_daemons();
+        }
         let descendants = self.descendants(|it| it.name != GUARD_NAME);
         // The groups to which a process passes the signal on, or `None` for all groups.
         let mut forwards_to: HashMap<Pid, Option<Group>> = HashMap::new();
@@ -138,7 +161,12 @@ impl Processes {
 
     /// Lists the descendants, each after its parent, but those of a process only if it `has_listed_children`.
     fn descendants(self, has_listed_children: impl Fn(&Process) -> bool) -> Vec<Process> {
-        let Some(Tree { root, since }) = self.tree else {
+        let Some(Tree {
+            root,
+            since,
+            session,
+        }) = self.tree
+        else {
             return Vec::new();
         };
         let mut by_parent: HashMap<_, Vec<_>> = HashMap::new();
@@ -156,6 +184,7 @@ impl Processes {
                 found.push(child);
             }
         }
+        found.retain(|process| session.is_none_or(|session| process.session == session));
         found
     }
 }
@@ -188,6 +217,7 @@ mod system {
                 pid: Pid::from_raw(stat.pid),
                 parent: Pid::from_raw(stat.ppid),
                 group: Group(Pid::from_raw(stat.pgrp)),
+                session: Pid::from_raw(stat.session),
                 name: stat.comm,
                 started: stat.starttime,
                 handled: stat.sigcatch | stat.blocked,

@@ -15,7 +15,7 @@ use super::environment;
 use super::group::internal_command;
 use super::guard::{self, Guard, Report, now};
 use super::options::Options;
-use super::processes::{Processes, REAP_TIMEOUT, adopt_orphans};
+use super::processes::{Processes, REAP_TIMEOUT, adopt_orphans, is_from_terminal};
 use super::signals::{Signals, status_after};
 use super::terminal::{AfterSuspension, Terminal, signal_own_group};
 use crate::exit::{Exit, LOST, SYSTEM, warn};
@@ -107,6 +107,16 @@ enum Stop {
     Interrupted(u8),
 }
 
+/// Which processes may outlive the command. That depends on how it has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MayLeave {
+    Nothing,
+    /// Those in another session, after a terminal's signal or a success despite any signal.
+    Daemons,
+    /// Those in another process group, after an end without a signal.
+    OtherGroups,
+}
+
 /// What the guard has reported about itself.
 #[derive(Default)]
 struct GuardState {
@@ -139,8 +149,7 @@ struct Supervisor {
     termination_signal: Option<Signal>,
     /// Whether `lockctl` terminated processes that outlived the command.
     has_killed_others: bool,
-    /// Whether the command ended without a signal, and was not asked to stop. Only then may it leave a daemon behind.
-    has_ended_normally: bool,
+    may_leave: MayLeave,
     /// How and when the command ended.
     ended: Option<(ExitStatus, Duration)>,
 }
@@ -171,7 +180,7 @@ impl Supervisor {
             stopped_by: None,
             termination_signal: None,
             has_killed_others: false,
-            has_ended_normally: false,
+            may_leave: MayLeave::Nothing,
             ended: None,
         })
     }
@@ -257,12 +266,22 @@ impl Supervisor {
         };
         self.termination_signal = signals.termination_signal();
         self.ended = Some((status, now()));
-        self.has_ended_normally =
-            status.code().is_some() && self.stop.is_none() && self.termination_signal.is_none();
-        if self.has_ended_normally {
-            self.processes.spare_daemons();
-            signals.forward_to(Some(self.processes));
+
+        // Ctrl-C can reach only the command, and a script that traps it exits with 130.
+        let own_signal = Signal::try_from(i32::from(exit_code(status)) - 128).ok();
+        let own_signal = own_signal.filter(|it| status.signal().is_some() || *it == Signal::SIGINT);
+        self.may_leave = match self.termination_signal.or(own_signal) {
+            _ if self.stop.is_some() => MayLeave::Nothing,
+            None if status.code().is_some() => MayLeave::OtherGroups,
+            Some(signal) if is_from_terminal(signal) || status.success() => MayLeave::Daemons,
+            _ => MayLeave::Nothing,
+        };
+        match self.may_leave {
+            MayLeave::Nothing => return,
+            MayLeave::Daemons => self.processes.spare_daemons(),
+            MayLeave::OtherGroups => self.processes.spare_other_groups(),
         }
+        signals.forward_to(Some(self.processes));
     }
 
     /// Applies terminal job control after `signal` has suspended the command.
@@ -281,11 +300,11 @@ impl Supervisor {
     fn try_finish(&mut self) -> Option<ExitStatus> {
         let (status, at) = self.ended?;
         let waited = now().saturating_sub(at);
-        if self.processes.group.is_empty() && (self.has_ended_normally || !self.has_descendants()) {
+        if self.processes.group.is_empty() && !self.has_descendants() {
             return Some(status);
         }
         // Allow the full grace period after a signal: a shell exits at once, but its children may still be cleaning up.
-        let linger = if self.has_ended_normally {
+        let linger = if self.may_leave == MayLeave::OtherGroups {
             LINGER_TIME
         } else {
             self.grace().max(LINGER_TIME)
@@ -303,8 +322,8 @@ impl Supervisor {
     fn has_descendants(&self) -> bool {
         match self.guard {
             // Unlike a search of all processes, this cannot miss one that is just being started.
-            Some(_) => !self.guard_state.is_childless,
-            None => self.processes.has_descendants(),
+            Some(_) if self.may_leave == MayLeave::Nothing => !self.guard_state.is_childless,
+            _ => self.processes.has_descendants(),
         }
     }
 

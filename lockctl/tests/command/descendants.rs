@@ -134,3 +134,42 @@ async fn a_process_that_does_not_end_is_named() {
     let output = assert_end(&mut holder, 143).await;
     assert!(output.contains(&format!("(pid {step})")), "{output}");
 }
+
+/// Unlike a background process of a shell, it does not ignore any signal.
+const DAEMON: &str = "exec env --default-signal sh -c 'echo $$; exec sleep 100 >&- 2>&-'";
+
+#[tokio::test]
+async fn a_daemon_outlives_a_success_after_a_signal_and_any_signal_of_a_terminal() {
+    let site = Site::start(1);
+    let script = |trap| format!(r#"{trap} setsid -f sh -c "$STEP"; while :; do sleep 0.1; done"#);
+    for (trap, sent) in [
+        (r#"trap "exit 0" HUP;"#, Signal::SIGHUP),
+        ("", Signal::SIGHUP),
+        ("", Signal::SIGINT),
+    ] {
+        let (mut holder, daemon) = start(&site, "--ttl 5s -q", &script(trap), DAEMON).await;
+        signal(holder.pid(), sent);
+        holder.finish().await;
+        assert!(is_alive(daemon), "{trap} {sent}");
+        signal(daemon, Signal::SIGKILL);
+    }
+
+    let script = r#"trap "late=1" TERM; echo $$; until [ "$late" ]; do sleep 0.1; done 2>&-; setsid -f sh -c "$STEP"; read line"#;
+    let (mut holder, _) = start(&site, "--ttl 5s -q", script, DAEMON).await;
+    holder.terminate();
+    let daemon = holder.line().await.parse().unwrap();
+    holder.write_line("done");
+    assert_end(&mut holder, 0).await;
+    assert!(is_alive(daemon));
+    signal(daemon, Signal::SIGKILL);
+}
+
+#[tokio::test]
+async fn a_daemon_ends_at_max_hold_even_after_a_signal_of_a_terminal() {
+    let site = Site::start(1);
+    let script = r#"trap "" HUP; trap "exit 0" TERM; setsid -f sh -c "$STEP"; sleep 100"#;
+    let (mut holder, step) = start(&site, "--ttl 5s --max-hold 5s", script, STUBBORN).await;
+    signal(holder.pid(), Signal::SIGHUP);
+    assert_end(&mut holder, 74).await;
+    assert!(!is_alive(step));
+}

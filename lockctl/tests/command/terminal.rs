@@ -1,8 +1,9 @@
 //! `run` at a terminal, which `script` provides. The terminal echoes its input, so only expanded text is awaited.
 
 use lock_tests::processes::Peer;
+use nix::sys::signal::Signal;
 
-use crate::site::{Site, assert_end};
+use crate::site::{Site, assert_end, is_alive, signal};
 
 fn terminal(site: &Site, line: &str) -> Peer {
     let mut command = site.shell(r#"exec script --quiet --return --command "$LINE" /dev/null"#);
@@ -122,4 +123,30 @@ async fn a_pager_in_the_background_stops_the_job_until_fg() {
     terminal.write_line("q");
     see(&mut terminal, "key-q").await;
     assert_end(&mut terminal, 0).await;
+}
+
+#[tokio::test]
+async fn ctrl_c_stops_a_step_under_timeout_but_no_daemon() {
+    let site = Site::start(1);
+    let sleeper = r#"sh -c "echo pid=\$\$; exec sleep 100 <&- >&- 2>&-""#;
+    for trap in ["", r#"trap "exit 130" INT;"#] {
+        for (start, survives) in [("timeout 100", false), ("setsid", true)] {
+            let run = "lockctl run --key k --ttl 5s";
+            // The terminal stays open until the check, because closing it would end the step too.
+            let line = format!(
+                "trap : INT; {run} -- sh -c '{trap} {start} {sleeper} & wait'; echo ended-$?; sh -c \"$ASK\""
+            );
+            let mut terminal = terminal(&site, &line);
+            let pid = terminal.line().await.trim().replace("pid=", "");
+            let pid = pid.parse().unwrap();
+
+            terminal.write_line("\x03");
+            see(&mut terminal, "ended-130").await;
+            assert_eq!(is_alive(pid), survives, "{trap} {start}");
+
+            signal(pid, Signal::SIGKILL);
+            terminal.write_line("it");
+            assert_end(&mut terminal, 0).await;
+        }
+    }
 }
