@@ -236,6 +236,9 @@ pub enum LockError {
 
     /// An earlier call passed its [point of no return](crate::Lease::point_of_no_return) or ended its transaction
     /// early, and stored no result. Its work may or may not have been done.
+    ///
+    /// A body that finds that work done must also call `point_of_no_return` before it returns `Ok`. Otherwise its result
+    /// does not replace the earlier call's marker, and each retry gets this error.
     #[non_exhaustive]
     InDoubt {
         /// The lock key.
