@@ -34,8 +34,8 @@ pub fn for_lockctl(mut builder: LockManagerBuilder, purpose: Purpose) -> LockMan
 }
 
 impl LockManagerBuilder {
-    /// Accepts the risks in a comma-separated list, in addition to those in `LOCK_ACCEPT`. By default, a manager refuses
-    /// all of them.
+    /// Accepts the risks in a comma-separated list, in addition to those that [`from_env`](Self::from_env) has read
+    /// from `LOCK_ACCEPT`. By default, a manager refuses all of them.
     ///
     /// | Word | Allows | Risk |
     /// |---|---|---|
@@ -64,14 +64,7 @@ impl LockManagerBuilder {
             && !settings.accepted.contains(Risk::NoPrefix)
             && self.purpose != Purpose::Check
         {
-            let accepted = settings.accepted.with([Risk::NoPrefix]);
-            return Err(ConfigError::Variable {
-                name: "LOCK_PREFIX",
-                reason: format!(
-                    "{NO_PREFIX}: set LOCK_ACCEPT={accepted}, or call `.prefix(\"\")`. A service that has run with a prefix \
-                     must get the same one back. Give a new service its own prefix in each environment, such as `prod:locks:`"
-                ),
-            });
+            return Err(self.missing_prefix(&settings.accepted));
         }
 
         // A Sentinel group or a Cluster is always the only node.
@@ -84,6 +77,20 @@ impl LockManagerBuilder {
             });
         }
         Ok(settings)
+    }
+
+    fn missing_prefix(&self, accepted: &Risks) -> ConfigError {
+        let (name, keep_none, example) = if self.reads_variables {
+            let setting = accepted.with([Risk::NoPrefix]).setting();
+            ("LOCK_PREFIX", format!("set {setting}, or "), "prod:locks:")
+        } else {
+            ("prefix", String::new(), r#".prefix("prod:locks:")"#)
+        };
+        let reason = format!(
+            "{NO_PREFIX}: {keep_none}call `.prefix(\"\")`. A service that has run with a prefix must get the same one back. \
+             Give a new service its own prefix in each environment, such as `{example}`"
+        );
+        ConfigError::Variable { name, reason }
     }
 
     /// Returns the risks for which a server is not refused.
@@ -99,7 +106,7 @@ impl LockManagerBuilder {
             let risk = Risk::ALL.into_iter().find(|risk| risk.word() == word);
             // The word is not shown, because a broken env file can append a line with a password.
             risk.ok_or_else(|| ConfigError::Variable {
-                name: "LOCK_ACCEPT",
+                name: if self.reads_variables { "LOCK_ACCEPT" } else { "accept" },
                 reason: format!(
                     "its word {} is unknown; write no-prefix, eviction or restarts, separated by commas",
                     index + 1
@@ -107,7 +114,9 @@ impl LockManagerBuilder {
             })
         };
         let risks: Result<Vec<_>, _> = self.accepted.iter().enumerate().map(read).collect();
-        Ok(Risks::default().with(risks?))
+        let mut accepted = Risks::default().with(risks?);
+        accepted.reads_variables = self.reads_variables;
+        Ok(accepted)
     }
 }
 

@@ -51,6 +51,7 @@ impl LockManagerBuilder {
         let nodes = text("LOCK_NODES")?;
         let mut builder = Self::new().nodes(&nodes).accept(&text("LOCK_ACCEPT")?);
         builder.is_from_env = true;
+        builder.reads_variables = true;
         builder.nodes_from_env = builder.nodes.len();
         builder.nodes_have_placeholder = mistakes::has_bracketed_variable(&nodes);
         builder.prefix = text("LOCK_PREFIX")?;

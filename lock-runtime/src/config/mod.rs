@@ -62,6 +62,8 @@ pub struct LockManagerBuilder {
     allows_empty_prefix: bool,
     /// The words of `LOCK_ACCEPT` and [`accept`](Self::accept).
     accepted: Vec<String>,
+    /// Whether the builder has started from the environment variables.
+    reads_variables: bool,
     purpose: Purpose,
     pub(crate) is_from_env: bool,
     max_ttl: Duration,
@@ -82,6 +84,7 @@ impl LockManagerBuilder {
             is_prefix_from_env: false,
             allows_empty_prefix: false,
             accepted: Vec::new(),
+            reads_variables: false,
             purpose: Purpose::Lock,
             is_from_env: false,
             max_ttl: DEFAULT_MAX_TTL,
@@ -241,6 +244,7 @@ impl LockManagerBuilder {
             drivers: drivers.clone(),
             meter: Arc::new(NodeMeter::new(&server.name)),
             accepted: tolerated.clone(),
+            was_used: Arc::default(),
             servers: NodeServers::new(&server_ids, &server.name),
             name: server.name,
             endpoint: server.endpoint,

@@ -88,7 +88,7 @@ pub enum ConfigError {
     #[error("invalid {name}: {reason}")]
     #[non_exhaustive]
     Variable {
-        /// The variable's name.
+        /// The variable's name, or that of the builder's method if the manager reads no variables.
         name: &'static str,
         /// Why it is invalid.
         reason: String,

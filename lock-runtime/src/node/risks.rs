@@ -1,7 +1,6 @@
 //! The risks that a manager refuses unless the operator accepts them with `LOCK_ACCEPT`.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Risk {
@@ -24,24 +23,34 @@ impl Risk {
     }
 }
 
-/// A set of risks, which displays as a value for `LOCK_ACCEPT`.
+/// The risks that a manager accepts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Risks(BTreeSet<Risk>);
+pub(crate) struct Risks {
+    risks: BTreeSet<Risk>,
+    /// Whether the manager reads `LOCK_ACCEPT`. One from `LockManager::builder()` does not.
+    pub(crate) reads_variables: bool,
+}
 
 impl Risks {
     pub(crate) fn contains(&self, risk: Risk) -> bool {
-        self.0.contains(&risk)
+        self.risks.contains(&risk)
     }
 
     pub(crate) fn with(&self, others: impl IntoIterator<Item = Risk>) -> Self {
-        Self(self.0.iter().copied().chain(others).collect())
+        let mut all = self.clone();
+        all.risks.extend(others);
+        all
     }
-}
 
-impl fmt::Display for Risks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words: Vec<_> = self.0.iter().map(|risk| risk.word()).collect();
-        f.write_str(&words.join(","))
+    /// Returns the variable or the method call with which this manager would accept them.
+    pub(crate) fn setting(&self) -> String {
+        let words: Vec<_> = self.risks.iter().map(|risk| risk.word()).collect();
+        let words = words.join(",");
+        if self.reads_variables {
+            format!("LOCK_ACCEPT={words}")
+        } else {
+            format!("`.accept(\"{words}\")`")
+        }
     }
 }
 

@@ -113,3 +113,34 @@ fn only_run_refuses_a_key_with_an_unexpanded_variable() {
     }
     run("$RUN --key 'user:$ann:<b>:%x%:{a}' -- true".to_owned(), 0);
 }
+
+#[tokio::test]
+async fn check_reports_a_replica_that_evicts() {
+    let deployment = SentinelDeployment::options()
+        .replicas(1)
+        .also_permitted("+config|get")
+        .start()
+        .await;
+    let (url, servers) = (
+        deployment.url(deployment.group()),
+        deployment.group().servers(),
+    );
+    let replica = servers.iter().find(|it| !it.is_primary()).unwrap();
+    let check = |line: &str| {
+        let report = shell(&url, line).output().unwrap().stdout;
+        fixes(&String::from_utf8(report).unwrap())
+    };
+    assert_eq!(check("lockctl check --json"), [""; 0]);
+
+    replica.set_config("maxmemory", "64mb");
+    replica.set_config("maxmemory-policy", "allkeys-lru");
+    let found = check("lockctl check --json");
+    assert!(
+        matches!(&*found, [fix] if fix.ends_with("LOCK_ACCEPT=eviction\"")),
+        "{found:?}"
+    );
+    assert_eq!(check("LOCK_ACCEPT=eviction lockctl check --json"), [""; 0]);
+
+    replica.pause();
+    assert_eq!(check("lockctl check --json"), [""; 0]);
+}

@@ -21,7 +21,7 @@ async fn connect(url: String) -> LockManager {
 /// Returns the error of a call, once it shows a refusal.
 async fn refusal(locks: &LockManager) -> String {
     let error = || async { locks.lock("k").acquire().await.unwrap_err().to_string() };
-    let is_refused = || async { error().await.contains("LOCK_ACCEPT") };
+    let is_refused = || async { error().await.contains("or accept that with") };
     lock_tests::eventually_async(DEADLINE, "a server is refused", is_refused).await;
     assert!(!locks.ready().await);
     error().await
@@ -44,7 +44,7 @@ async fn an_evicting_server_is_refused_until_it_is_repaired_or_accepted() {
     for url in [server.url(), hiding_limit.url()] {
         let builder = patient_builder().node(url).accept("restarts");
         let locks = builder.clone().build().unwrap();
-        let remedy = "noeviction, or accept that with LOCK_ACCEPT=eviction,restarts";
+        let remedy = r#"noeviction, or accept that with `.accept("eviction,restarts")`"#;
         assert!(refusal(&locks).await.contains(remedy));
         assert!(
             serve(&locks)
@@ -120,7 +120,7 @@ async fn only_one_of_several_servers_needs_info() {
     assert!(
         refusal(&locks)
             .await
-            .contains("+info, or accept that with LOCK_ACCEPT=restarts")
+            .contains(r#"+info, or accept that with `.accept("restarts")`"#)
     );
     serve(&locks).await.unwrap_err();
     connect(urls[0].clone()).await;
@@ -177,5 +177,39 @@ async fn a_restart_is_detected_if_the_server_rejects_info_memory() {
             super::abstention(&error, &name).is_some()
         })
         .await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_server_gets_about_one_connection_a_second() {
+    let server = server("64mb", "allkeys-lru");
+    let handshakes = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = handshakes.clone();
+    let gateway = Gateway::start(&server, move |command, forward| {
+        if command == ["INFO", "memory"] {
+            seen.lock().unwrap().push(std::time::Instant::now());
+        }
+        forward()
+    });
+
+    let _locks = patient_builder().node(gateway.url()).build().unwrap();
+    let count = || handshakes.lock().unwrap().len();
+    eventually(DEADLINE, "it is tried again", || count() >= 3).await;
+
+    let handshakes = handshakes.lock().unwrap().clone();
+    assert!((handshakes[2] - handshakes[0]).as_secs() >= 2);
+}
+
+#[tokio::test]
+async fn a_manager_that_reads_no_variables_names_the_methods_of_its_builder() {
+    let server = server("64mb", "allkeys-lru");
+    let builder = || LockManager::builder().node(server.url());
+    let no_prefix = builder().build().unwrap_err().to_string();
+    assert!(no_prefix.contains(r#"call `.prefix("")`"#), "{no_prefix}");
+
+    let unknown_word = builder().accept("all").build().unwrap_err().to_string();
+    let locks = patient_builder().node(server.url()).build().unwrap();
+    for message in [no_prefix, unknown_word, refusal(&locks).await] {
+        assert!(!message.contains("LOCK_"), "{message}");
     }
 }

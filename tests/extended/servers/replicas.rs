@@ -267,3 +267,23 @@ async fn a_missing_replica_is_not_reported_as_an_overload() {
     });
     futures_util::future::join_all(calls).await;
 }
+
+/// The guarantees state this exception. Only a `WAIT` after each busy response could tell the second caller the cause.
+#[tokio::test]
+async fn an_attempt_that_no_replica_confirms_makes_the_lock_look_busy_until_it_fails() {
+    let (primary, replicas) = start(1).await;
+    let slow = builder(NodeSpec::from(primary.url()).replicas(1));
+    let slow = slow.node_timeout(Duration::from_secs(9)).build().unwrap();
+    let other = manager(&primary, 1).await;
+    ready(&slow).await;
+    replicas[0].kill();
+
+    let collision = async {
+        eventually(DEADLINE, "the key is set", || primary.get("k").is_some()).await;
+        acquire_error(&other, "k", false).await
+    };
+    let (first, second) = tokio::join!(acquire_error(&slow, "k", false), collision);
+
+    assert!(first.is_outage() && second.is_busy(), "{first}, {second}");
+    super::assert_refused(&other, "0 of 1 required replicas").await;
+}

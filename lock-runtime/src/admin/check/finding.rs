@@ -120,6 +120,7 @@ pub enum FindingKind {
     RestartsNotDetected,
     /// The state of the `lock_claims_v1` table, from [`WithDatabase::check`](crate::admin::WithDatabase::check).
     Database,
-    /// A service refuses these settings or servers. Only `lockctl check` reports this, because it tolerates them.
+    /// A service refuses these settings or servers, which only `lockctl check` tolerates, or would refuse a Redis replica
+    /// after a failover.
     NotAccepted,
 }

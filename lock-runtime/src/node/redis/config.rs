@@ -1,6 +1,7 @@
 //! The connection settings of a node's servers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use redis::RedisConnectionInfo;
@@ -37,6 +38,8 @@ pub(crate) struct ServerConfig {
     pub(crate) drivers: Drivers,
     pub(crate) meter: Arc<NodeMeter>,
     pub(crate) accepted: Risks,
+    /// Whether this process has used a Cluster. Its servers share this flag, because a failover replaces one with another.
+    pub(crate) was_used: Arc<AtomicBool>,
     /// Set only for a Cluster server. Notified when the connection fails, to refresh the slot map in case of a
     /// failover.
     pub(crate) cluster_refresh: Option<Arc<Notify>>,

@@ -1,10 +1,11 @@
 //! Refuses a server on which a lock can have two holders, unless the operator has accepted that risk.
 //!
-//! A server that this process has already used only causes an error in the log. A refusal therefore halts a rollout, but
+//! A node that this process has already used only causes an error in the log. A refusal therefore halts a rollout, but
 //! never stops a running service.
 
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -41,6 +42,7 @@ impl Hazards {
         info.clone_into(&mut self.info);
         self.shows_memory = !memory.is_empty();
         let risks = self.find(config, memory);
+        self.was_used |= config.was_used.load(Ordering::Relaxed);
         if !self.was_used && !risks.is_empty() {
             return Err(DownCause::Unsafe.because(explain(config, &risks)));
         }
@@ -102,7 +104,8 @@ fn explain(config: &ServerConfig, risks: &[Risk]) -> String {
     let reasons: Vec<_> = risks.iter().map(reason).collect();
     let accepted = config.accepted.with(risks.iter().copied());
     format!(
-        "{}, or accept that with LOCK_ACCEPT={accepted}",
-        reasons.join("; also, ")
+        "{}, or accept that with {}",
+        reasons.join("; also, "),
+        accepted.setting()
     )
 }

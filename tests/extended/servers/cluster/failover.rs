@@ -264,3 +264,41 @@ async fn if_a_primary_is_down_keys_of_the_other_primaries_can_be_locked() {
     }
     assert!(locks.ready().await);
 }
+
+#[tokio::test]
+async fn a_running_process_uses_a_promoted_replica_that_evicts_and_check_reports_it_earlier() {
+    lock_tests::logs::capture();
+    let options = Cluster::options().replicas(1).node_timeout(NODE_TIMEOUT);
+    let cluster = options
+        .server(|it| it.also_permitted("+config|get"))
+        .start()
+        .await;
+    let locks = cluster.manager().await;
+    let replicas: Vec<_> = cluster.running().filter(|it| !it.is_primary()).collect();
+    for replica in &replicas {
+        replica.set_config("maxmemory", "64mb");
+        replica.set_config("maxmemory-policy", "allkeys-lru");
+    }
+    eventually_async(DEADLINE, "check names each replica", || async {
+        let report = cluster.manager().await.check().await;
+        let text = report.to_string();
+        let is_named = |it: &&RedisServer| text.contains(&format!("replica {} evicts", it.name()));
+        !report.is_safe() && replicas.iter().all(is_named)
+    })
+    .await;
+
+    let slot = cluster.slot("k");
+    let old = cluster.owner(slot);
+    old.kill();
+    cluster.failed_over(slot, old).await;
+
+    eventually_async(LONG, "the lock works", || {
+        crate::servers::try_cycle(&locks, "k")
+    })
+    .await;
+    eventually(DEADLINE, "it logs an error", || {
+        lock_tests::logs::captured().contains("ERROR message=lock node has become unsafe")
+    })
+    .await;
+    super::assert_refused(&cluster.builder().build().unwrap(), "evicts keys").await;
+}

@@ -7,6 +7,7 @@ use crate::admin::check::finding::{FindingKind as Kind, Severity};
 use crate::node::redis::admin::facts::{Facts, ServerFound};
 use crate::node::redis::info::read_info;
 use crate::node::risks::Risk;
+use crate::util::fmt::Visible;
 
 const REFUSED: (Severity, Kind) = (Severity::Problem, Kind::NotAccepted);
 
@@ -24,7 +25,17 @@ impl Findings {
         found.retain(|(_, risk)| !settings.accepted.contains(*risk));
         found.dedup();
 
-        let all = settings.accepted.with(found.iter().map(|(_, risk)| *risk));
+        let replicas: Vec<_> = servers(deployment)
+            .flat_map(|(node, facts)| facts.evicting_replicas.iter().map(move |it| (node, it)))
+            .filter(|_| !settings.accepted.contains(Risk::Eviction))
+            .collect();
+
+        let risks = found.iter().map(|(_, risk)| *risk);
+        let risks = risks.chain(replicas.first().map(|_| Risk::Eviction));
+        let accept = format!(
+            "accept that with {}",
+            settings.accepted.with(risks).setting()
+        );
         for (node, risk) in found {
             let (summary, impact, fix) = match risk {
                 Risk::NoPrefix => (
@@ -43,8 +54,16 @@ impl Findings {
                     "permit +info, or",
                 ),
             };
-            let fix = format!("{fix} set LOCK_ACCEPT={all}");
-            self.add(node, REFUSED, summary, impact, fix);
+            self.add(node, REFUSED, summary, impact, format!("{fix} {accept}"));
+        }
+        for (node, replica) in replicas {
+            self.add(
+                Some(node),
+                REFUSED,
+                format!("its replica {} evicts keys", Visible(replica)),
+                "after a failover, a new process does not use it",
+                format!("set maxmemory-policy noeviction on that replica, or {accept}"),
+            );
         }
 
         if settings.lacks_replicas {

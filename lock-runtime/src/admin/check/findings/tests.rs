@@ -14,6 +14,7 @@ fn good() -> Facts {
         round_trip: Duration::from_micros(200),
         voting: VotingState::Votes,
         security: Security::Tls,
+        evicting_replicas: Vec::new(),
         needs_replicas: 0,
         info: Ok(Info {
             product: "redis".to_owned(),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use redis::{FromRedisValue, Value};
 
 use super::facts::{Facts, Missing, Security};
+use super::replicas;
 use crate::node::redis::commands::NOTHING;
 use crate::node::redis::config::{Endpoint, ServerConfig};
 use crate::node::redis::connection::Address;
@@ -67,6 +68,7 @@ pub(in crate::node::redis) async fn diagnose(
         voting: server.voting_state().await?,
         security: security(&server.config, &server.address),
         needs_replicas: server.config.replicas,
+        evicting_replicas: replicas::evicting(server, slot).await,
         info,
         appendfsync,
         save,

@@ -33,6 +33,8 @@ pub(crate) struct Facts {
     pub(crate) security: Security,
     /// How many replicas must confirm a lock.
     pub(crate) needs_replicas: usize,
+    /// The addresses of the replicas that evict keys, as far as they can be reached.
+    pub(crate) evicting_replicas: Vec<String>,
     pub(crate) info: Result<Info, Arc<str>>,
     pub(crate) appendfsync: Result<String, Arc<str>>,
     /// The snapshot schedule from the `save` setting. Empty if snapshots are disabled.

@@ -3,4 +3,5 @@
 pub(super) mod diagnostics;
 pub(crate) mod facts;
 pub(super) mod inspect;
+mod replicas;
 pub(super) mod scan;

@@ -31,6 +31,7 @@ use topology::MAX_SERVERS;
 
 pub(super) use route::{Servers, send_each};
 pub(super) use survey::check_state;
+pub(super) use topology::Topology;
 
 /// The minimum and maximum backoff after a refresh that fails or leaves a slot without a connected server.
 const REFRESH_BACKOFF: (Duration, Duration) =
@@ -245,6 +246,11 @@ impl Cluster {
         });
         // Dropping the removed servers closes their connections, once no request is using them.
         drop(removed);
+        let is_up = |shard: &Shard| shard.server.node_state().up;
+        let needed = self.shards(&self.config.prefix);
+        if !needed.is_empty() && needed.iter().all(is_up) {
+            self.config.was_used.store(true, Ordering::Relaxed);
+        }
         slots == usize::from(SLOTS)
     }
 }

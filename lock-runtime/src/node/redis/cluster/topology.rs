@@ -14,13 +14,26 @@ pub(super) const MAX_SERVERS: usize = 1000;
 
 /// A parsed `CLUSTER SLOTS` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Topology {
+pub(in crate::node::redis) struct Topology {
     /// The primary of each range of slots.
     pub(super) owners: Vec<(RangeInclusive<usize>, Address)>,
     pub(super) replicas: Vec<Address>,
 }
 
 impl Topology {
+    /// Returns the replicas of one slot's primary, from a `CLUSTER SLOTS` response of the server at `asked`.
+    pub(in crate::node::redis) fn replicas_of(
+        slot: u16,
+        answer: Value,
+        asked: &Address,
+    ) -> Option<Vec<Address>> {
+        let ranges = answer.into_sequence().ok()?.into_iter();
+        let mut ranges =
+            ranges.filter_map(|it| Self::read(&Value::Array(vec![it]), Some(asked)).ok());
+        let has_slot = |range: &Self| range.owners.iter().any(|it| it.0.contains(&slot.into()));
+        Some(ranges.find(has_slot)?.replicas)
+    }
+
     /// Parses a `CLUSTER SLOTS` response from the server at `asked`, whose host is used for entries without one.
     pub(super) fn read(answer: &Value, asked: Option<&Address>) -> Result<Self, &'static str> {
         const UNREADABLE: &str = "unexpected answer to CLUSTER SLOTS";

@@ -190,6 +190,7 @@ pub(in crate::node) fn config(
         max_ttl: None,
         prefix: "shop:".into(),
         accepted: Risks::default().with(Risk::ALL),
+        was_used: Arc::default(),
         servers: NodeServers::new(&ServerIds::new(Duration::ZERO), &"fake".into()),
         drivers: {
             let (drivers, driving) = Drivers::new();
