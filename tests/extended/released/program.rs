@@ -9,7 +9,7 @@ use std::time::Duration;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Only the attribute prevents a lost update. `payer.rs` has the same function in this version's form.
-#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{id}", database = db, transaction = tx)]
+#[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{id}", redis = optional, database = db, transaction = tx)]
 async fn debit(db: sqlx::PgPool, account: i64, id: i64) -> anyhow::Result<Result<i64, ()>> {
     let read = sqlx::query_scalar("SELECT cents - 1 FROM accounts WHERE id = $1");
     let balance = read.bind(account).fetch_one(&mut *tx).await?;

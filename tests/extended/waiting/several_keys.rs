@@ -17,7 +17,10 @@ pub(crate) async fn one_of_two_fresh_processes_wins(
                 .arg("all")
                 .args(keys)
                 .env("LOCK_NODES", fleet.lock_nodes());
-            command.env("LOCK_NODE_TIMEOUT_MS", "5000");
+            command.envs([
+                ("LOCK_NODE_TIMEOUT_MS", "5000"),
+                ("LOCK_ACCEPT", "no-prefix"),
+            ]);
             Peer::start(command)
         });
         for process in &mut processes {
