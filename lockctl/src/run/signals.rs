@@ -61,7 +61,8 @@ impl Signals {
     pub(super) fn receive(&self, signal: Signal) {
         let is_termination = TERMINATION_SIGNALS.contains(&signal) && !is_ignored(signal);
         self.0.send_modify(|state| {
-            if is_termination {
+            // SIGTERM stops more processes than a terminal's signal, and systemd can send SIGHUP right after it.
+            if is_termination && state.termination != Some(Signal::SIGTERM) {
                 state.termination = Some(signal);
             }
             let mut signal = signal;
@@ -103,7 +104,7 @@ impl Signals {
         self.0.borrow().is_suspending_job
     }
 
-    /// Returns the latest termination signal that this process has received, if any.
+    /// Returns SIGTERM if this process has received it, or else its latest termination signal, if any.
     pub(super) fn termination_signal(&self) -> Option<Signal> {
         self.0.borrow().termination
     }

@@ -111,8 +111,10 @@ enum Stop {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MayLeave {
     Nothing,
-    /// Those in another session, after a terminal's signal or a success despite any signal.
+    /// Those in another session, after a terminal's signal.
     Daemons,
+    /// The same after a success despite SIGTERM, but only once they have had time to react to that signal.
+    DaemonsAfterGrace,
     /// Those in another process group, after an end without a signal.
     OtherGroups,
 }
@@ -273,11 +275,12 @@ impl Supervisor {
         self.may_leave = match self.termination_signal.or(own_signal) {
             _ if self.stop.is_some() => MayLeave::Nothing,
             None if status.code().is_some() => MayLeave::OtherGroups,
-            Some(signal) if is_from_terminal(signal) || status.success() => MayLeave::Daemons,
+            Some(signal) if is_from_terminal(signal) => MayLeave::Daemons,
+            Some(_) if status.success() => MayLeave::DaemonsAfterGrace,
             _ => MayLeave::Nothing,
         };
         match self.may_leave {
-            MayLeave::Nothing => return,
+            MayLeave::Nothing | MayLeave::DaemonsAfterGrace => return,
             MayLeave::Daemons => self.processes.spare_daemons(),
             MayLeave::OtherGroups => self.processes.spare_other_groups(),
         }
@@ -309,6 +312,11 @@ impl Supervisor {
         } else {
             self.grace().max(LINGER_TIME)
         };
+        if waited >= linger && self.may_leave == MayLeave::DaemonsAfterGrace {
+            self.may_leave = MayLeave::Daemons;
+            self.processes.spare_daemons();
+            return self.try_finish();
+        }
         if waited >= linger {
             self.has_killed_others = true;
             self.processes.kill();
@@ -322,7 +330,14 @@ impl Supervisor {
     fn has_descendants(&self) -> bool {
         match self.guard {
             // Unlike a search of all processes, this cannot miss one that is just being started.
-            Some(_) if self.may_leave == MayLeave::Nothing => !self.guard_state.is_childless,
+            Some(_)
+                if matches!(
+                    self.may_leave,
+                    MayLeave::Nothing | MayLeave::DaemonsAfterGrace
+                ) =>
+            {
+                !self.guard_state.is_childless
+            }
             _ => self.processes.has_descendants(),
         }
     }

@@ -173,3 +173,27 @@ async fn a_daemon_ends_at_max_hold_even_after_a_signal_of_a_terminal() {
     assert_end(&mut holder, 74).await;
     assert!(!is_alive(step));
 }
+
+#[tokio::test]
+async fn after_sigterm_a_step_in_its_own_session_ends_before_the_release() {
+    let site = Site::start(1);
+    let script = r#"trap "exit 0" TERM; setsid python3 -c "$STEP" >&1 & wait"#;
+    let quiet = COUNTING.replace(
+        "seen = print('term', flush=True)",
+        "seen = os.closerange(1, 3)",
+    );
+    let (mut holder, step) = start(&site, "--ttl 60s", script, &quiet).await;
+    holder.terminate();
+    assert_end(&mut holder, 0).await;
+    assert!(!is_alive(step));
+
+    let script =
+        r#"trap "echo term" TERM; setsid -f sh -c "$STEP"; while :; do sleep 0.1; done 2>&-"#;
+    let stubborn = format!("{STUBBORN} >&- 2>&-");
+    let (mut holder, step) = start(&site, "--ttl 5s", script, &stubborn).await;
+    holder.terminate();
+    holder.expect("term").await;
+    signal(holder.pid(), Signal::SIGHUP);
+    holder.finish().await;
+    assert!(!is_alive(step));
+}

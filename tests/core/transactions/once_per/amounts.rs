@@ -145,7 +145,7 @@ async fn a_refusal_names_the_field_but_not_its_value() {
     struct Line {
         cents: u32,
         #[serde(skip_deserializing)]
-        card: String,
+        card2: String,
     }
     #[derive(Debug, Serialize, Deserialize)]
     struct Order {
@@ -160,15 +160,15 @@ async fn a_refusal_names_the_field_but_not_its_value() {
     let db = sqlite().await;
     let line = || Line {
         cents: 1,
-        card: "4242".into(),
+        card2: "4242".into(),
     };
     let by_customer = [("alice".to_owned(), vec![line()])].into();
     let nested = replay(&db, 1, Order { by_customer }).await.unwrap_err();
-    assert!(nested.contains("field `by_customer.card`"), "{nested}");
+    assert!(nested.contains("field `by_customer.card2`"), "{nested}");
     assert!(!nested.contains("4242") && !nested.contains("alice"));
 
     let flattened = replay(&db, 2, Flattened { line: line() })
         .await
         .unwrap_err();
-    assert!(flattened.contains("field `card`"), "{flattened}");
+    assert!(flattened.contains("field `card2`"), "{flattened}");
 }

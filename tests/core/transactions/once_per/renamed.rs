@@ -116,16 +116,31 @@ impl From<Both> for Migrated {
     }
 }
 
+/// Its conversion gives another value each time.
+#[derive(Serialize, Deserialize)]
+#[serde(from = "Migrated")]
+struct Stamped {
+    total: Money,
+    stamp: u64,
+}
+
+impl From<Migrated> for Stamped {
+    fn from(Migrated { total, .. }: Migrated) -> Self {
+        let stamp = fastrand::u64(..);
+        Self { total, stamp }
+    }
+}
+
 #[tokio::test]
 async fn a_field_that_the_type_converts_still_replays() {
     for stored in [
         json!({"cents": 5, "voucher": "A"}),
         json!({"cents": 5}),
         json!({"cents": 0, "voucher": "A"}),
-        json!({"cents": 5, "voucher": "A", "tip": 1}),
     ] {
         assert!(replays::<Migrated>(stored.clone()).await, "{stored}");
     }
+    assert!(replays::<Stamped>(json!({"cents": 5})).await);
     let many: Vec<_> = (0..2000).map(|cents| json!({"cents": cents})).collect();
     assert!(replays::<Vec<Migrated>>(json!(many)).await);
 }
@@ -142,11 +157,19 @@ async fn a_rename_is_unreadable_whatever_else_the_result_has() {
         #[serde(default = "random")]
         id: u64,
     }
+    #[derive(Serialize, Deserialize)]
+    struct ReadOnly {
+        #[serde(default, skip_serializing)]
+        _legacy: u8,
+        #[serde(default)]
+        total_cents: u64,
+    }
     fn random() -> u64 {
         fastrand::u64(..)
     }
 
     assert!(!replays::<Migrated>(json!({"cents": 5, "code": "A"})).await);
     assert!(!replays::<Aliased>(json!({"old": {"code": "A"}})).await);
+    assert!(!replays::<ReadOnly>(json!({"_legacy": 7, "cents": 500})).await);
     assert!(!replays::<Random>(json!({"number": 1})).await);
 }

@@ -308,7 +308,7 @@ struct Entries<'a> {
     map: Collector<'a>,
     /// The place of the value that follows the most recent key.
     value: Place,
-    /// A struct with a flattened field is a map of unknown length. The keys of other maps are data, which no message shows.
+    /// Whether the keys are the JSON fields of a struct. One with a flattened field is a map of unknown length.
     is_struct: bool,
 }
 
@@ -344,6 +344,9 @@ fn field_name(key: &(impl Serialize + ?Sized)) -> Option<String> {
     let serde_json::Value::String(name) = serde_json::to_value(key).ok()? else {
         return None;
     };
-    let is_word = name.chars().all(|it| it.is_ascii_alphabetic() || it == '_');
+    let is_word = name.starts_with(|it: char| it.is_ascii_alphabetic())
+        && name
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || it == '_' || it == '-');
     (is_word && name.len() <= MAX_LENGTH).then_some(name)
 }

@@ -14,12 +14,16 @@ const MAX_PROBES: usize = 64;
 
 type Object = Map<String, Value>;
 
-/// `again` is the JSON of the value that was read from `stored`. `reads_alike` says whether some JSON gives that value too.
-pub(super) fn loses_value(
-    stored: &[u8],
-    again: &[u8],
-    reads_alike: &dyn Fn(&[u8]) -> bool,
-) -> bool {
+/// What some JSON gives, compared with the replayed value. The variants are ordered by similarity.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reading {
+    Error,
+    OtherValue,
+    SameValue,
+}
+
+/// `again` is the JSON of the value that was read from `stored`. `read` compares what some other JSON gives.
+pub(super) fn loses_value(stored: &[u8], again: &[u8], read: &dyn Fn(&[u8]) -> Reading) -> bool {
     let (Ok(stored), Ok(again)) = (
         serde_json::from_slice(stored),
         serde_json::from_slice(again),
@@ -28,7 +32,7 @@ pub(super) fn loses_value(
     };
     let mut comparison = Comparison {
         stored: &stored,
-        reads_alike,
+        read,
         ignored: HashMap::new(),
     };
     comparison.loses("", &stored, &again)
@@ -37,7 +41,7 @@ pub(super) fn loses_value(
 /// Each `path` is the JSON pointer of a part of the stored result.
 struct Comparison<'a> {
     stored: &'a Value,
-    reads_alike: &'a dyn Fn(&[u8]) -> bool,
+    read: &'a dyn Fn(&[u8]) -> Reading,
     /// Whether a field is ignored, by the hash of its name and those of its neighbours. A list's elements share an entry.
     ignored: HashMap<u64, bool>,
 }
@@ -80,22 +84,13 @@ impl Comparison<'_> {
                 None => missing.push((name, path, value)),
             }
         }
-        if gained.is_empty() {
-            return false;
-        }
 
-        let (mut is_lost, mut is_converted) = (false, false);
-        for (name, inner, value) in missing {
-            if self.is_ignored(path, name, stored, again) {
-                is_lost = true;
-            } else if gained.iter().any(|it| self.loses(&inner, value, it)) {
-                return true;
-            } else {
-                is_converted = true;
-            }
-        }
-        // A conversion explains one new field. Any other may be the new name of the lost one.
-        is_lost && gained.len() > usize::from(is_converted)
+        !gained.is_empty()
+            && missing.into_iter().any(|(name, inner, value)| {
+                // A field that the type converts can have a renamed one inside it.
+                self.is_ignored(path, name, stored, again)
+                    || gained.iter().any(|it| self.loses(&inner, value, it))
+            })
     }
 
     /// Whether a stored `Result` was read as a struct that ignores it, as happens after a newtype around it is removed.
@@ -145,19 +140,17 @@ impl Comparison<'_> {
 
     /// Reads the result again, to see whether the type ignores this field.
     fn probe(&self, path: &str, name: &str) -> bool {
-        let reads_alike_after = |edit: &dyn Fn(&mut Object) -> Option<Value>| {
+        let read_after = |edit: &dyn Fn(&mut Object) -> Option<Value>| {
             let mut edited = self.stored.clone();
             let parent = edited.pointer_mut(path).and_then(Value::as_object_mut);
             parent.and_then(edit);
-            (self.reads_alike)(edited.to_string().as_bytes())
+            (self.read)(edited.to_string().as_bytes())
         };
-        // If even the unedited result reads differently, as with a random default, no edit proves that the field is used.
-        if !reads_alike_after(&|_| None) {
-            return true;
-        }
+        // Even the unedited result can give another value, as with a random default. Only an error then proves a use.
+        let unedited = read_after(&|_| None);
         // The second edit reveals a field that is used, but whose value happens to be its default.
-        reads_alike_after(&|parent| parent.remove(name))
-            && reads_alike_after(&|parent| parent.insert(name.to_owned(), json!([[], ""])))
+        read_after(&|parent| parent.remove(name)) >= unedited
+            && read_after(&|parent| parent.insert(name.to_owned(), json!([[], ""]))) >= unedited
     }
 }
 
