@@ -21,12 +21,9 @@ pub(super) fn kind(
     function: &Function,
     krate: &TokenStream,
 ) -> Option<TokenStream> {
-    let has_own_default = options.on_cancel.is_some()
-        || options.remember.is_some()
-        || options.database.is_some()
-        || options.is_job();
     let earlier = Earlier::of(&function.body.content());
-    if has_own_default
+    if !has_default(options)
+        || options.is_job()
         || earlier.is_some_and(|earlier| !earlier.may_be_handler)
         || !may_move(function)
     {
@@ -34,15 +31,42 @@ pub(super) fn kind(
     }
 
     let mixed = Span::mixed_site();
-    let kinds = function.signature.inputs.iter().filter_map(|input| match input {
-        FnArg::Typed(parameter) if !is_conditional(parameter) && may_be_extractor(&parameter.ty) => {
-            let ty = &parameter.ty;
-            Some(quote_spanned!(mixed=> #krate::__private::Extractor::<#ty>::MAYBE.__lock_kind()))
-        }
-        _ => None,
-    });
-    let kind = kinds.reduce(|first, next| quote_spanned!(mixed=> #first.or(#next)))?;
+    let parameters = function
+        .signature
+        .inputs
+        .iter()
+        .filter_map(|input| match input {
+            FnArg::Typed(parameter) if !is_conditional(parameter) => Some(&*parameter.ty),
+            _ => None,
+        });
+    if !parameters.clone().any(may_be_extractor) {
+        return None;
+    }
+
+    let kind = parameters
+        .map(|ty| quote_spanned!(mixed=> #krate::__private::Extractor::<#ty>::MAYBE.__lock_kind()))
+        .reduce(|first, next| quote_spanned!(mixed=> #first.or(#next)))?;
     Some(quote_spanned!(mixed=> let __lock_kind = #kind;))
+}
+
+/// Generates the builder call for a function that leaves `on_cancel` to its default, and has no transaction.
+pub(super) fn default_setting(
+    options: &Options,
+    earlier: Option<Earlier>,
+    may_be_handler: bool,
+) -> Option<TokenStream> {
+    let mixed = Span::mixed_site();
+    let is_handler = if may_be_handler {
+        quote_spanned!(mixed=> __lock_kind.is_handler())
+    } else {
+        quote_spanned!(mixed=> false)
+    };
+    (has_default(options) && earlier.is_none_or(|earlier| earlier.has_cancel_default))
+        .then(|| quote_spanned!(mixed=> .without_on_cancel(#is_handler)))
+}
+
+fn has_default(options: &Options) -> bool {
+    options.on_cancel.is_none() && options.remember.is_none() && options.database.is_none()
 }
 
 /// Whether an attribute can remove the parameter, or allows a lint that its type would trigger again.

@@ -16,6 +16,8 @@ pub(super) struct Earlier {
     pub(super) remembers: bool,
     /// Whether the attribute directly above would finish the body of a handler.
     pub(super) may_be_handler: bool,
+    /// Whether the attribute directly above leaves `on_cancel` to its default.
+    pub(super) has_cancel_default: bool,
     /// Whether another macro has wrapped their expansion. The first three fields are then `false`.
     pub(super) is_wrapped: bool,
 }
@@ -27,6 +29,7 @@ impl Earlier {
         if !has("__lock_guard") {
             return contains(body.clone(), "__lock_guard").then(|| Self {
                 may_be_handler: contains(body.clone(), "__lock_kind"),
+                has_cancel_default: contains(body.clone(), "without_on_cancel"),
                 is_wrapped: true,
                 ..Self::default()
             });
@@ -36,6 +39,7 @@ impl Earlier {
             is_job: ["cron", "every", "tick", "around_job"].into_iter().any(has),
             remembers: has("remember"),
             may_be_handler: has("__lock_kind"),
+            has_cancel_default: has("without_on_cancel"),
             is_wrapped: false,
         })
     }

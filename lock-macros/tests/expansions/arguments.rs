@@ -21,7 +21,8 @@ impl Service {
             .ttl(self.ttl)
             .wait_forever()
             .hold_at_least(app::locks::__private::Duration::from_millis(90000u64))
-            .manager(&self.locks);
+            .manager(&self.locks)
+            .without_on_cancel(false);
         let mut __lock_guard = app::locks::__private::Guard::new(__lock_request);
         if let app::locks::__private::Err(__lock_error) = __lock_guard.acquire().await {
             return if __lock_error.is_for_on_busy() {

@@ -26,7 +26,8 @@ impl Service {
                         __lock_keys,
                     )
                     .ttl(::lock_runtime::__private::Duration::from_millis(8000u64))
-                    .wait(::lock_runtime::__private::Duration::from_millis(500u64));
+                    .wait(::lock_runtime::__private::Duration::from_millis(500u64))
+                    .without_on_cancel(false);
                 let mut __lock_guard = ::lock_runtime::__private::Guard::new(
                     __lock_request,
                 );

@@ -19,7 +19,8 @@ impl Service {
             .on_lost(::lock_runtime::OnLost::Continue)
             .extend(self.extends())
             .max_hold(::lock_runtime::__private::Duration::from_millis(3600000u64))
-            .fenced(true);
+            .fenced(true)
+            .without_on_cancel(false);
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         if let ::lock_runtime::__private::Err(__lock_error) = __lock_guard
             .acquire()

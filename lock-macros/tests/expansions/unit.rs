@@ -11,7 +11,8 @@ impl Service {
         }
         let __lock_keys = [::lock_runtime::__private::IntoKey::into_key("report")];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
-            .ttl(::lock_runtime::__private::Duration::from_millis(3600000u64));
+            .ttl(::lock_runtime::__private::Duration::from_millis(3600000u64))
+            .without_on_cancel(false);
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         if let ::lock_runtime::__private::Err(__lock_error) = __lock_guard
             .acquire()

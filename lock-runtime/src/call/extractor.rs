@@ -6,6 +6,7 @@
 
 use std::marker::PhantomData;
 use std::ops::Deref;
+use std::time::{Duration, SystemTime};
 
 use axum_core::extract::{FromRequest, FromRequestParts};
 use http::request::Parts;
@@ -27,11 +28,11 @@ impl<T, const N: u8> Rule<T, N> {
 
 /// Defines the kind of function that a parameter indicates if its type meets the bounds.
 macro_rules! rule {
-    ($number:literal: $kind:ident if $($bounds:tt)+) => {
+    ($number:literal: $kind:ident $(<$is_certain:literal>)? if $($bounds:tt)+) => {
         impl<T: $($bounds)+> Rule<T, $number> {
             /// Returns the kind of function that has this parameter.
             #[must_use]
-            pub fn __lock_kind(&self) -> $kind {
+            pub fn __lock_kind(&self) -> $kind $(<$is_certain>)? {
                 $kind
             }
         }
@@ -46,20 +47,37 @@ macro_rules! rule {
     };
 }
 
+rule!(1: Function<true> if NeverExtracted);
 // An extractor such as `Path<T>` or `State<T>` dereferences to `T`, which is also a valid state for it.
-rule!(1: Handler if Deref<Target: Sized> + FromRequestParts<T::Target>);
-rule!(2: Handler if Deref<Target: Sized> + FromRequest<T::Target>);
+rule!(2: Handler if Deref<Target: Sized> + FromRequestParts<T::Target>);
+rule!(3: Handler if Deref<Target: Sized> + FromRequest<T::Target>);
 // axum can also extract `String`, `Bytes` and `HeaderMap`, but any function can take those.
-rule!(3: Function if AsRef<[u8]>);
-rule!(4: Function if Ordinary);
-rule!(5: Handler if FromRequestParts<()>);
-rule!(6: Handler if FromRequest<()>);
+rule!(4: Function<false> if AsRef<[u8]>);
+rule!(5: Function<false> if Ordinary);
+rule!(6: Handler if FromRequestParts<()>);
+rule!(7: Handler if FromRequest<()>);
 
-impl<T> Rule<T, 7> {
-    pub fn __lock_kind(&self) -> Function {
+// Any other type can be an extractor for one particular state, which no rule can name.
+impl<T> Rule<T, 8> {
+    pub fn __lock_kind(&self) -> Function<false> {
         Function
     }
 }
+
+/// A type that no router accepts as a parameter.
+pub trait NeverExtracted {}
+
+macro_rules! never_extracted {
+    ($($type:ty),+) => { $(impl NeverExtracted for $type {})+ };
+}
+
+never_extracted!(
+    i8, i16, i32, i64, i128, isize, u8, u16, u32, u64, u128, usize
+);
+never_extracted!(f32, f64, bool, char, Duration, SystemTime);
+impl<T: ?Sized> NeverExtracted for &T {}
+impl<T> NeverExtracted for Vec<T> {}
+impl<T: NeverExtracted> NeverExtracted for Option<T> {}
 
 pub trait Ordinary {}
 

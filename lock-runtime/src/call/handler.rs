@@ -4,6 +4,7 @@
 //! which axum requires of a handler anyway. Other functions must not get that bound, so `extractor.rs` tells them apart.
 
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, mem, thread};
@@ -12,28 +13,76 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, pending, select};
 
 use super::Guard;
+use super::abandoned::Abandoned;
 use super::body::Run;
 use super::outcome::{Nodes, Ran};
 use crate::error::LockError;
 use crate::lease::current;
+use crate::lease::job_run::BodyEnd;
 
 /// How long a body without `max_hold` continues after its caller has gone. One that hangs would keep its lock forever.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A function without an extractor, whose body is dropped with its caller.
+/// A function whose body is dropped with its caller. With `IS_CERTAIN`, no further parameter can make it a handler.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Function;
+pub struct Function<const IS_CERTAIN: bool>;
 
 /// A function with an extractor.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Handler;
 
+/// What a parameter indicates about its function.
+pub trait Kind {
+    /// The kind of a function that also has an extractor.
+    type WithExtractor;
+
+    fn with_extractor(self) -> Self::WithExtractor;
+}
+
+impl Kind for Function<true> {
+    type WithExtractor = Self;
+
+    fn with_extractor(self) -> Self {
+        self
+    }
+}
+
+impl Kind for Function<false> {
+    type WithExtractor = Handler;
+
+    fn with_extractor(self) -> Handler {
+        Handler
+    }
+}
+
+impl Kind for Handler {
+    type WithExtractor = Self;
+
+    fn with_extractor(self) -> Self {
+        self
+    }
+}
+
 #[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
-impl Function {
-    pub fn or<Kind>(self, other: Kind) -> Kind {
+impl Function<true> {
+    pub fn or<K>(self, _: K) -> Self {
+        self
+    }
+}
+
+#[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
+impl Function<false> {
+    pub fn or<K>(self, other: K) -> K {
         other
+    }
+}
+
+#[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
+impl<const IS_CERTAIN: bool> Function<IS_CERTAIN> {
+    pub fn is_handler(self) -> bool {
+        false
     }
 
     pub fn hold<F: Future>(self, body: F) -> F {
@@ -52,8 +101,12 @@ impl Function {
 
 #[allow(clippy::unused_self, reason = "the receiver's type selects the method")]
 impl Handler {
-    pub fn or<Kind>(self, _: Kind) -> Self {
-        self
+    pub fn or<K: Kind>(self, other: K) -> K::WithExtractor {
+        other.with_extractor()
+    }
+
+    pub fn is_handler(self) -> bool {
+        true
     }
 
     pub fn hold<F: Future>(self, body: F) -> Movable<F> {
@@ -130,14 +183,17 @@ impl Guard {
         F: Future<Output: Send + 'static> + Send + Unpin + 'static,
     {
         let lease = self.lease().shared();
+        let abandoned = Abandoned::count(Arc::clone(&lease));
         let limit = async move {
             if lease.options.max_hold().is_some() {
                 pending::<()>().await;
             }
             let timer = pin!(async { tokio::time::sleep(LIMIT).await });
             lease.quorum.runtime.run(timer).await;
+            lease.end_run(BodyEnd::Cancelled);
         };
         let limited = async move {
+            let _abandoned = abandoned;
             match select(body, pin!(limit)).await {
                 Either::Left((output, _)) => Some(output),
                 Either::Right(_) => None,

@@ -7,9 +7,12 @@
 //! 4. Save a successful result in the [`Store`].
 //! 5. [Report](report) how the call ended, and release the lock.
 
+#[cfg(feature = "macros")]
+mod abandoned;
 mod body;
 mod builder;
 mod database_outage;
+mod dropped;
 mod error_sources;
 #[cfg(feature = "macros")]
 pub(crate) mod extractor;
@@ -293,7 +296,7 @@ impl Guard {
         ended: Ended,
     ) -> impl Future<Output = Result<Option<Arc<Content>>, LockError>> + Send {
         let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
-        if commits && !self.request.options.finishes && Handle::try_current().is_ok() {
+        if commits && !self.request.options.finishes() && Handle::try_current().is_ok() {
             let work = |guard: Self| guard.end(store, ended);
             Either::Left(Box::pin(self.in_task(work, |_| None)))
         } else {

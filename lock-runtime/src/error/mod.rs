@@ -215,7 +215,7 @@ pub enum LockError {
     },
 
     /// The manager already holds or is waiting for 500,000 locks, or cannot renew any more in time. It keeps the locks
-    /// that it holds.
+    /// that it holds. An axum handler also gets this error while 32 of its bodies run without a caller.
     #[non_exhaustive]
     Overloaded {
         /// The lock key.

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between repeats of a log line about calls or outages.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of distinct lines that a throttle tracks. Function names come from source code, so there are
 /// normally few.
@@ -48,7 +48,7 @@ struct Line {
 }
 
 impl LogThrottle {
-    const fn new(interval: Duration) -> Self {
+    pub(super) const fn new(interval: Duration) -> Self {
         Self {
             interval,
             lines: Mutex::new(BTreeMap::new()),
@@ -85,6 +85,15 @@ impl LogThrottle {
                 Some(0)
             }
         }
+    }
+
+    /// Returns each function and event that has suppressed lines, with their number, and resets that number.
+    pub(super) fn take_suppressed(&self) -> Vec<(&'static str, &'static str, u64)> {
+        let mut lines = self.lines.locked();
+        let lines = lines.iter_mut().filter(|(_, line)| line.suppressed > 0);
+        lines
+            .map(|(&(name, event), line)| (name, event, std::mem::take(&mut line.suppressed)))
+            .collect()
     }
 
     /// Records a successful call. If the recovery should be logged, returns how many of the function's failures were

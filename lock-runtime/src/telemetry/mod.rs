@@ -1,5 +1,6 @@
 //! Logs, metrics and spans.
 
+mod dropped_callers;
 mod labels;
 mod log_line;
 mod log_thread;
@@ -19,6 +20,7 @@ mod stderr;
 pub use metrics::buckets;
 pub use stats::Stats;
 
+pub(crate) use dropped_callers::{CANCELLED, DROPPED_CALLER_LINES, log_suppressed_bodies};
 pub(crate) use labels::{
     AcquisitionOutcome, Cancellation, Failure, Loss, NodeState, QuorumOutcome, RenewalOutcome,
     ResultOutcome, TransactionOutcome,
@@ -27,7 +29,9 @@ pub(crate) use log_line::{contain_panic, log};
 pub(crate) use log_thread::{
     flush_reports, is_renewing_thread, queue_reports_on_this_thread, report,
 };
-pub(crate) use log_throttle::{CALL_LINES, OUTAGE_LINES, SETTING_LINES, STUCK_LINES};
+pub(crate) use log_throttle::{
+    CALL_LINES, OUTAGE_LINES, REPEAT_INTERVAL, SETTING_LINES, STUCK_LINES,
+};
 pub(crate) use losses::CallLosses;
 #[cfg(test)]
 pub(crate) use losses::VANISHED;

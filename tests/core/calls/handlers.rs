@@ -174,3 +174,78 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
     assert_eq!(writes(|shop| stops(State(shop), Json(""))).await, 1);
     assert_eq!(writes(around).await, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_parameter_that_no_router_accepts_rules_a_handler_out() {
+    type Id = u64;
+
+    macro_rules! writes_with {
+        ($type:ty, $value:expr) => {{
+            #[distributed_lock(key = "seat")]
+            async fn last(shop: State<Shop>, _: $type) -> Result<(), LockError> {
+                shop.write_twice(5).await
+            }
+            #[distributed_lock(key = "seat")]
+            async fn first(_: $type, shop: State<Shop>) -> Result<(), LockError> {
+                shop.write_twice(5).await
+            }
+            [
+                writes(|shop| last(State(shop), $value)).await,
+                writes(|shop| first($value, State(shop))).await,
+            ]
+        }};
+    }
+
+    assert_eq!(writes_with!(u64, 1), [1, 1]);
+    assert_eq!(writes_with!(Id, 1), [1, 1]);
+    assert_eq!(writes_with!(Option<f64>, None), [1, 1]);
+    assert_eq!(writes_with!(&'static str, ""), [1, 1]);
+    assert_eq!(writes_with!(Vec<String>, Vec::new()), [1, 1]);
+    assert_eq!(writes_with!(String, String::new()), [2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_thirty_two_bodies_lack_a_caller_only_new_calls_of_that_handler_are_refused() {
+    #[distributed_lock(key = "other:{id}")]
+    async fn other(Path(id): Path<u32>) -> Result<(), LockError> {
+        buy(State(Shop::default()), Path(0)).await
+    }
+    #[distributed_lock(key = "finishes:{id}", on_cancel = finish)]
+    async fn finishes(Path(id): Path<u32>) -> Result<(), LockError> {
+        sleep(SECOND * 20).await;
+        Ok(())
+    }
+    #[distributed_lock(key = "seat:{id}")]
+    async fn buy(State(shop): State<Shop>, Path(id): Path<u32>) -> Result<(), LockError> {
+        shop.write_twice(id.min(1) * 20).await
+    }
+
+    logs::capture();
+    let (locks, shop) = (LockManager::in_memory(), Shop::default());
+    let call = |id| locks.scope(buy(State(shop.clone()), Path(id)));
+    for id in 1..=32 {
+        timeout(SECOND / 100, call(id)).await.unwrap_err();
+        let finishing = locks.scope(finishes(Path(id)));
+        timeout(SECOND / 100, finishing).await.unwrap_err();
+    }
+
+    let error = call(0).await.unwrap_err();
+    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    assert_eq!(error.http_status(), 503);
+    let log = logs::captured();
+    let line = log.lines().find(|line| line.starts_with("ERROR")).unwrap();
+    for part in [
+        "handlers::buy",
+        "`on_cancel = stop`",
+        "`on_cancel = finish`",
+    ] {
+        assert!(line.contains(part), "{line}");
+    }
+
+    locks.scope(other(Path(1))).await.unwrap();
+    let elsewhere = buy(State(Shop::default()), Path(0));
+    LockManager::in_memory().scope(elsewhere).await.unwrap();
+    locks.scope(finishes(Path(33))).await.unwrap();
+    assert_eq!(shop.0.load(SeqCst), 64);
+    call(0).await.unwrap();
+}

@@ -2,5 +2,6 @@
 
 mod jobs;
 mod pages;
+mod requests;
 mod shutdown;
 mod waiting;

@@ -18,6 +18,7 @@ use crate::error::LockError;
 use crate::jobs::Once;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
+use crate::options::OnCancel;
 
 impl LockRequest<Once> {
     /// Runs the closure under the lock, unless the job has already succeeded for this due time, period or tick.
@@ -68,7 +69,7 @@ impl LockRequest {
     /// ```
     #[doc(alias("shield", "cancel_safe"))]
     pub fn finish_on_cancel(mut self) -> LockRequest<Finish> {
-        self.options.finishes = true;
+        self.options.on_cancel = OnCancel::Finish;
         self.typed()
     }
 }
@@ -76,7 +77,7 @@ impl LockRequest {
 impl LockRequest<Once> {
     /// Lets a run that has started complete and store its last-run record, even if the caller is dropped.
     pub fn finish_on_cancel(mut self) -> LockRequest<Finish> {
-        self.options.finishes = true;
+        self.options.on_cancel = OnCancel::Finish;
         self.typed()
     }
 }

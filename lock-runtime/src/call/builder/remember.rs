@@ -18,7 +18,7 @@ use crate::database::SharedDatabase;
 use crate::error::LockError;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
-use crate::options::RememberOptions;
+use crate::options::{OnCancel, RememberOptions};
 
 /// Type parameter of a [`LockRequest`] whose result is stored.
 ///
@@ -133,7 +133,7 @@ impl LockRequest<Remember> {
     ///
     /// If the caller is dropped, the closure is cancelled partway through and the next call runs it again.
     pub fn stop_on_cancel(mut self) -> LockRequest<Remember<Stop>> {
-        self.options.finishes = false;
+        self.options.on_cancel = OnCancel::Stop;
         self.typed()
     }
 

@@ -156,7 +156,7 @@ where
     E: Send + 'static,
 {
     let body = async move { body(lent.connection(), running_lease()).await };
-    if guard.request.options.finishes {
+    if guard.request.options.finishes() {
         Box::pin(guard.spawn(
             transaction,
             body,

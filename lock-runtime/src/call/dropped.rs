@@ -1,0 +1,151 @@
+//! Reports a call whose caller or runtime was dropped.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::FutureExt;
+use tokio::runtime::Handle;
+use tokio::task::coop::unconstrained;
+use tokio::time::sleep;
+
+use super::Guard;
+use crate::error::without_keys;
+use crate::lease::LeaseInner;
+use crate::lease::job_run::BodyEnd;
+use crate::options::OnCancel;
+use crate::telemetry::{
+    CALL_LINES, CANCELLED, Cancellation, DROPPED_CALLER_LINES, REPEAT_INTERVAL, TransactionOutcome,
+    log, log_or_print, log_suppressed_bodies, report,
+};
+
+impl Guard {
+    /// Reports a call that is dropped before its body completes. A panic does not count as a
+    /// cancellation.
+    pub(super) fn report_cancellation(&self) {
+        self.count_transaction(TransactionOutcome::Failed);
+        let lease = self.lease().inner();
+        if std::thread::panicking() {
+            lease.end_run(BodyEnd::Panicked);
+        } else {
+            lease.end_run(BodyEnd::Cancelled);
+            count_cancellation(lease);
+            if is_unexpected(lease)
+                && let Some(left_out) = may_log(lease, CANCELLED)
+            {
+                log!(
+                    warn,
+                    name = lease.options.name,
+                    left_out,
+                    "function cancelled halfway, because its caller was dropped, as after a disconnect or a timeout; to finish it, use the middleware in docs/guide/locks.md or `on_cancel = finish`; if it may be cut off, add `on_cancel = stop`"
+                );
+            }
+        }
+    }
+}
+
+/// Whether a cancelled body needs a warning, because the program has not chosen that, and no other line explains it.
+fn is_unexpected(lease: &LeaseInner) -> bool {
+    let has_default = matches!(
+        lease.options.on_cancel,
+        OnCancel::StopByDefault | OnCancel::Handler
+    );
+    // A function around this one that is ending too speaks for both.
+    let is_covered = |outer: &LeaseInner| {
+        outer.options.on_cancel != OnCancel::StopInBuilder && outer.run.ended.get().is_some()
+    };
+    let is_explained = |lease: &LeaseInner| {
+        lease.left().is_err()
+            || lease.is_shutting_down()
+            || lease.run.lost_its_repeat.load(Ordering::Acquire)
+    };
+    has_default
+        && !lease.chain().skip(1).any(is_covered)
+        && !lease.chain().any(is_explained)
+        && has_running_runtime()
+}
+
+/// A tokio runtime that is ending cancels a new task at once, and offers no other way to tell.
+fn has_running_runtime() -> bool {
+    Handle::try_current().is_ok_and(|runtime| {
+        let probe = unconstrained(runtime.spawn(async {}));
+        !matches!(probe.now_or_never(), Some(Err(_)))
+    })
+}
+
+/// Throttles a line. If it is suppressed, makes sure that the number of such lines follows.
+fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
+    let left_out = DROPPED_CALLER_LINES.may_log(lease.options.name, event);
+    let has_timer = &lease.quorum.lifecycle.has_log_timer;
+    if left_out.is_none() && !has_timer.swap(true, Ordering::AcqRel) {
+        let quorum = Arc::downgrade(&lease.quorum);
+        lease.quorum.runtime.spawn(async move {
+            sleep(REPEAT_INTERVAL).await;
+            if let Some(quorum) = quorum.upgrade() {
+                quorum
+                    .lifecycle
+                    .has_log_timer
+                    .store(false, Ordering::Release);
+            }
+            report(log_suppressed_bodies);
+        });
+    }
+    left_out
+}
+
+fn count_cancellation(lease: &LeaseInner) {
+    lease.quorum.counters.cancelled.add();
+    lease.metrics.cancelled(Cancellation::Stopped);
+}
+
+/// Reports a body or commit whose task was dropped by its runtime.
+pub(super) fn report_runtime_end(lease: &LeaseInner) {
+    // A shutdown has already reported the work that outlasted its grace period.
+    if lease.quorum.lifecycle.is_stopped() {
+        return;
+    }
+    match lease.run.ended.get().map(|end| end.body) {
+        // Only the release was left, which does not depend on the task.
+        Some(BodyEnd::Returned | BodyEnd::Lost) => return,
+        // Dropping the body has counted it.
+        Some(BodyEnd::Cancelled) => {}
+        // The task was committing or had not started, or the runtime is dropped by a thread that panics.
+        None | Some(BodyEnd::Panicked) => count_cancellation(lease),
+    }
+    lease.quorum.counters.failed_without_caller.add();
+    let name = lease.options.name;
+    if let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
+        log_or_print!(
+            error,
+            name,
+            left_out,
+            "function stopped halfway, because its tokio runtime ended; call shutdown before main returns or the web server stops its workers"
+        );
+    }
+}
+
+/// Reports a body or commit that ended in its own task after its caller was dropped.
+pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, error: Option<&str>) {
+    lease.metrics.cancelled(ended);
+    if ended == Cancellation::Finished {
+        return;
+    }
+    lease.quorum.counters.failed_without_caller.add();
+    let name = lease.options.name;
+    let has_timed_out = lease.run.ended.get().map(|end| end.body) == Some(BodyEnd::Cancelled);
+    let outcome = if has_timed_out {
+        "timed_out"
+    } else {
+        ended.label()
+    };
+    if let Some(left_out) = may_log(lease, outcome) {
+        let error = without_keys(error.unwrap_or("unknown"), &lease.options.keys);
+        log_or_print!(
+            error,
+            name,
+            outcome,
+            error,
+            left_out,
+            "function failed after its caller was dropped"
+        );
+    }
+}
