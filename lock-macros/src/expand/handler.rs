@@ -3,7 +3,7 @@
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
-use syn::{Attribute, FnArg, GenericParam, PatType, Type};
+use syn::{Attribute, FnArg, GenericParam, PatType, Path, Type};
 
 use super::stacked::Earlier;
 use crate::args::Options;
@@ -36,7 +36,11 @@ pub(super) fn kind(
         .inputs
         .iter()
         .filter_map(|input| match input {
-            FnArg::Typed(parameter) if !is_conditional(parameter) => Some(&*parameter.ty),
+            FnArg::Typed(parameter)
+                if !is_conditional(parameter) && path_of(&parameter.ty).is_some() =>
+            {
+                Some(&*parameter.ty)
+            }
             _ => None,
         });
     if !parameters.clone().any(may_be_extractor) {
@@ -103,10 +107,15 @@ fn is_borrowed_or_generic(ty: TokenStream) -> bool {
 }
 
 fn may_be_extractor(ty: &Type) -> bool {
+    path_of(ty).is_some_and(|path| !PLAIN_TYPES.iter().any(|name| path.is_ident(name)))
+}
+
+/// Returns `None` for a type without a name, such as a tuple or a reference, which says nothing about its function.
+fn path_of(ty: &Type) -> Option<&Path> {
     match ty {
-        Type::Group(inner) => may_be_extractor(&inner.elem),
-        Type::Paren(inner) => may_be_extractor(&inner.elem),
-        Type::Path(ty) => !PLAIN_TYPES.iter().any(|name| ty.path.is_ident(name)),
-        _ => false,
+        Type::Group(inner) => path_of(&inner.elem),
+        Type::Paren(inner) => path_of(&inner.elem),
+        Type::Path(ty) => Some(&ty.path),
+        _ => None,
     }
 }

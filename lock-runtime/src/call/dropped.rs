@@ -12,7 +12,7 @@ use super::Guard;
 use crate::error::without_keys;
 use crate::lease::LeaseInner;
 use crate::lease::job_run::BodyEnd;
-use crate::options::OnCancel;
+use crate::options::{OnCancel, Role};
 use crate::telemetry::{
     CALL_LINES, CANCELLED, Cancellation, DROPPED_CALLER_LINES, REPEAT_INTERVAL, TransactionOutcome,
     log, log_or_print, log_suppressed_bodies, report,
@@ -55,7 +55,8 @@ fn is_unexpected(lease: &LeaseInner) -> bool {
     };
     let is_explained = |lease: &LeaseInner| {
         lease.left().is_err()
-            || lease.is_shutting_down()
+            || lease.quorum.lifecycle.is_stopped()
+            || lease.options.role == Role::Leader && lease.is_shutting_down()
             || lease.run.lost_its_repeat.load(Ordering::Acquire)
     };
     has_default

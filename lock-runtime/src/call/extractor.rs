@@ -75,8 +75,8 @@ never_extracted!(
     i8, i16, i32, i64, i128, isize, u8, u16, u32, u64, u128, usize
 );
 never_extracted!(f32, f64, bool, char, Duration, SystemTime);
-impl<T: ?Sized> NeverExtracted for &T {}
-impl<T> NeverExtracted for Vec<T> {}
+impl NeverExtracted for Vec<String> {}
+impl<T: NeverExtracted> NeverExtracted for Vec<T> {}
 impl<T: NeverExtracted> NeverExtracted for Option<T> {}
 
 pub trait Ordinary {}

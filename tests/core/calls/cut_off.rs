@@ -108,13 +108,24 @@ async fn a_choice_a_wait_a_lost_lock_a_time_limit_and_a_shutdown_give_no_warning
     timeout(SECOND, locks.scope(waits())).await.unwrap_err();
     drop(held);
 
+    tokio::spawn(locks.scope(locks.lead("leader").run(|_| plain(2))));
+    tokio::spawn(locks.scope(plain(1)));
+    sleep(SECOND).await;
+    locks.shutdown(SECOND).await;
+    assert_eq!(warnings(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_is_dropped_during_the_grace_period_is_reported() {
+    logs::capture();
+    let locks = LockManager::in_memory();
     let dropped = timeout(SECOND * 2, locks.scope(plain(1)));
     let shutdown = async {
         sleep(SECOND).await;
         locks.shutdown(SECOND * 10).await
     };
     tokio::join!(dropped, shutdown).0.unwrap_err();
-    assert_eq!(warnings(), [""; 0]);
+    assert_eq!(warnings().len(), 1);
 }
 
 #[tokio::test]

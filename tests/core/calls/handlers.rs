@@ -147,6 +147,7 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
         web::Json(shop): web::Json<Rc<Shop>>,
         _: http::HeaderMap,
         _: axum::body::Bytes,
+        _: (http::Method,),
         _: Option<lock_runtime::IdempotencyKey>,
     ) -> Result<(), LockError> {
         shop.write_twice(5).await
@@ -167,7 +168,14 @@ async fn other_functions_are_cancelled_and_need_not_be_send() {
 
     let headers = http::HeaderMap::new();
     assert_eq!(
-        writes(|shop| same_name(web::Json(Rc::new(shop)), headers, "".into(), None)).await,
+        writes(|shop| same_name(
+            web::Json(Rc::new(shop)),
+            headers,
+            "".into(),
+            (http::Method::GET,),
+            None
+        ))
+        .await,
         1
     );
     assert_eq!(writes(async |shop| borrows(&shop, Path(1)).await).await, 1);
@@ -199,7 +207,7 @@ async fn a_parameter_that_no_router_accepts_rules_a_handler_out() {
     assert_eq!(writes_with!(u64, 1), [1, 1]);
     assert_eq!(writes_with!(Id, 1), [1, 1]);
     assert_eq!(writes_with!(Option<f64>, None), [1, 1]);
-    assert_eq!(writes_with!(&'static str, ""), [1, 1]);
+    assert_eq!(writes_with!(&'static Option<u8>, &None), [2, 2]);
     assert_eq!(writes_with!(Vec<String>, Vec::new()), [1, 1]);
     assert_eq!(writes_with!(String, String::new()), [2, 2]);
 }
