@@ -55,6 +55,8 @@ async fn run() -> Result<ExitCode> {
         }
     }
     if let Some(file) = sells_from {
+        // The processes do not share a Redis server. With `once_per`, the database provides mutual exclusion.
+        lock_runtime::install(lock_runtime::LockManager::in_memory())?;
         seller::serve(books::open(&file).await?, has_attribute).await?;
         return Ok(ExitCode::SUCCESS);
     }

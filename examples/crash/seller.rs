@@ -4,7 +4,7 @@ use std::io::{Write, stdin, stdout};
 use std::time::Duration;
 
 use anyhow::Result;
-use lock_runtime::{LockManager, distributed_lock, install};
+use lock_runtime::distributed_lock;
 use serde::{Deserialize, Serialize};
 use sqlx::{SqliteConnection, SqlitePool};
 
@@ -65,8 +65,6 @@ async fn charge_and_issue(tx: &mut SqliteConnection, order: Order) -> Result<i64
 
 /// Processes orders until standard input is closed.
 pub(crate) async fn serve(db: SqlitePool, has_attribute: bool) -> Result<()> {
-    // The processes do not share a Redis server. With `once_per`, the database provides mutual exclusion.
-    install(LockManager::in_memory())?;
     for line in stdin().lines() {
         let order: Order = serde_json::from_str(&line?)?;
         let ticket = if has_attribute {

@@ -1,6 +1,7 @@
-//! Lists the program's functions that write idempotency records in a transaction.
+//! Lists the program's functions that write idempotency records to a database.
 
-use std::collections::{BTreeSet, HashMap};
+use std::any::type_name;
+use std::collections::HashMap;
 
 use crate::error::ConfigError;
 
@@ -14,24 +15,44 @@ pub struct Registered {
     pub(crate) outline: &'static str,
     /// The file and line.
     location: &'static str,
+    module: &'static str,
+    /// Returns the name of a type that is declared in the function.
+    inner_type: fn() -> &'static str,
     /// Whether the name comes from the `name` argument.
-    is_named: bool,
+    pub(crate) is_named: bool,
+    /// Whether the function has the `manager` argument.
+    pub(crate) has_manager: bool,
     is_once_per: bool,
 }
 
 inventory::collect!(Registered);
 
 impl Registered {
-    /// Describes a function without `name` or `once_per`.
+    /// Describes a function that declares the type `Inner`.
     #[must_use]
-    pub const fn new(name: &'static str, outline: &'static str, location: &'static str) -> Self {
+    pub const fn new<Inner>(
+        name: &'static str,
+        outline: &'static str,
+        module: &'static str,
+        location: &'static str,
+    ) -> Self {
         Self {
             name,
             outline,
             location,
+            module,
+            inner_type: type_name::<Inner>,
             is_named: false,
+            has_manager: false,
             is_once_per: false,
         }
+    }
+
+    /// Records that the function has `manager`.
+    #[must_use]
+    pub const fn with_manager(mut self) -> Self {
+        self.has_manager = true;
+        self
     }
 
     /// Records that the function has `name`.
@@ -46,6 +67,20 @@ impl Registered {
     pub const fn once_per(mut self) -> Self {
         self.is_once_per = true;
         self
+    }
+
+    pub(crate) fn krate(&self) -> &'static str {
+        self.module
+            .split_once("::")
+            .map_or(self.module, |(krate, _)| krate)
+    }
+
+    /// Returns the function's path. Unlike the default name, it includes the type of a method. Another compiler may spell
+    /// it differently, which can hide an edit but never causes a refusal.
+    pub(crate) fn path(&self) -> &'static str {
+        let inner = (self.inner_type)();
+        let path = inner.rsplit_once("::").map_or(inner, |(path, _)| path);
+        path.trim_end_matches("::{{closure}}")
     }
 
     fn does_same_work_as(&self, other: &Self) -> bool {
@@ -64,21 +99,14 @@ impl Registered {
     }
 }
 
-/// Returns the outline of each function in this program.
-pub(crate) fn outlines() -> impl Iterator<Item = &'static str> {
-    inventory::iter::<Registered>().map(|function| function.outline)
-}
-
-/// Returns the outlines of the functions with this name. Methods in one module can share it.
-pub(crate) fn outlines_of(name: &str) -> BTreeSet<&'static str> {
-    let functions = inventory::iter::<Registered>().filter(|function| function.name == name);
-    functions.map(|function| function.outline).collect()
+pub(crate) fn functions() -> impl Iterator<Item = &'static Registered> {
+    inventory::iter::<Registered>()
 }
 
 /// Fails if two functions share the outline of a `once_per` template, unless both have the same `name` argument.
 pub(crate) fn check_copies() -> Result<(), ConfigError> {
     let mut seen = HashMap::new();
-    for function in inventory::iter::<Registered>().filter(|function| function.is_once_per) {
+    for function in functions().filter(|function| function.is_once_per) {
         if let Some(other) = seen.insert(function.outline, function)
             && !function.does_same_work_as(other)
         {

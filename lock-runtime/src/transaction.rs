@@ -84,5 +84,32 @@ pub use crate::call::DatabaseRequest;
 pub use crate::call::TransactionRequest;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
 pub use crate::database::drivers::sqlx::{Unprepared, unprepared};
-pub use crate::database::table::{CREATE_TABLE, create_table};
+pub use crate::database::table::CREATE_TABLE;
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session, SharedDatabase};
+
+use std::sync::Arc;
+
+use crate::util::opaque::opaque_future;
+use crate::{database, manager};
+
+/// Creates the `lock_claims_v1` table if it does not exist, and checks that this program will find its records there.
+///
+/// Build the lock manager first. The check uses its prefix, and is otherwise left to each function's first call, by which
+/// time a rollout may have replaced all old replicas.
+///
+/// Many replicas can call this concurrently. If the table exists, the call needs no permission to create
+/// tables. The call that creates it logs a line at `INFO`. After the first deployment, that line means that the
+/// table and its records were lost, for example because a schema tool dropped it.
+///
+/// If the roles `anon` and `authenticated` can use the table, as on Supabase, it revokes their privileges, or logs an
+/// error if it cannot. It leaves a table with row-level security alone.
+///
+/// # Errors
+///
+/// Returns the database's error if the table cannot be created. It also fails if a result key or the prefix was edited, so
+/// that finished work would be done again. `docs/operations/rollouts.md` describes that check.
+#[doc(alias = "migrate")]
+pub async fn create_table(database: &impl Database) -> Result<(), DatabaseError> {
+    let quorum = manager::existing().map(|manager| Arc::clone(&manager.quorum));
+    opaque_future(database::table::prepare(database, quorum.as_deref())).await
+}

@@ -1,4 +1,4 @@
-//! Registers a function that writes idempotency records in a transaction, so that the runtime can find a copied or
+//! Registers a function that writes idempotency records to a database, so that the runtime can find a copied or
 //! edited result key.
 
 use proc_macro2::{Span, TokenStream};
@@ -14,8 +14,9 @@ pub(super) fn register(
     krate: &TokenStream,
 ) -> Option<TokenStream> {
     let options = &args.options;
-    let has_record = options.remember.is_some() || options.cron.is_some() || options.tick.is_some();
-    if !has_record || options.transaction.is_none() {
+    let has_tick = options.cron.is_some() || options.tick.is_some();
+    let has_record = options.remember.is_some() || has_tick && options.transaction.is_some();
+    if !has_record || options.database.is_none() {
         return None;
     }
 
@@ -28,11 +29,17 @@ pub(super) fn register(
     let once_per = options
         .once_per
         .map(|_| quote_spanned!(mixed=> .once_per()));
+    let manager = options
+        .manager
+        .as_ref()
+        .map(|_| quote_spanned!(mixed=> .with_manager()));
     let location = quote_spanned!(mixed=> #krate::__private::concat!(#krate::__private::file!(), ":", #krate::__private::line!()));
     Some(quote_spanned! {mixed=>
         .registered({
+            enum __LockInner {}
             const __LOCK_FUNCTION: #krate::__private::Registered =
-                #krate::__private::Registered::new(#name, #outline, #location) #named #once_per;
+                #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #location)
+                    #named #once_per #manager;
             #krate::__private::submit!(__LOCK_FUNCTION);
             &__LOCK_FUNCTION
         })

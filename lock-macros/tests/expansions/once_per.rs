@@ -39,11 +39,15 @@ impl Service {
             .wait(::lock_runtime::__private::Duration::from_millis(5000u64))
             .release_in_background()
             .registered({
-                const __LOCK_FUNCTION: ::lock_runtime::__private::Registered = ::lock_runtime::__private::Registered::new(
+                enum __LockInner {}
+                const __LOCK_FUNCTION: ::lock_runtime::__private::Registered = ::lock_runtime::__private::Registered::new::<
+                    __LockInner,
+                >(
                         ::lock_runtime::__private::concat!(
                             ::lock_runtime::__private::module_path!(), "::", "debit"
                         ),
                         "debit:*:*",
+                        ::lock_runtime::__private::module_path!(),
                         ::lock_runtime::__private::concat!(
                             ::lock_runtime::__private::file!(), ":",
                             ::lock_runtime::__private::line!()

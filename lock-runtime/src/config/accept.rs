@@ -40,6 +40,7 @@ impl LockManagerBuilder {
     /// | Word | Allows | Risk |
     /// |---|---|---|
     /// | `no-prefix` | An unset or empty [prefix](Self::prefix) | Other environments and applications can share or delete its keys. |
+    /// | `new-prefix` | A prefix that is new to a table with this program's records | Finished payments and jobs run again. |
     /// | `eviction` | A server with a `maxmemory` and an evicting policy | A held lock can be granted again, and a finished job can run again. |
     /// | `restarts` | One of several servers whose `INFO` is forbidden or hides restarts | A held lock can be granted again after restarts. |
     ///
@@ -58,6 +59,7 @@ impl LockManagerBuilder {
             accepted: self.read_accepted()?,
             lacks_prefix: self.prefix.is_empty() && !self.allows_empty_prefix && !is_for_tests,
             lacks_replicas: nodes.iter().any(lacks_replicas),
+            is_for_tests,
         };
 
         if settings.lacks_prefix
@@ -108,7 +110,7 @@ impl LockManagerBuilder {
             risk.ok_or_else(|| ConfigError::Variable {
                 name: if self.reads_variables { "LOCK_ACCEPT" } else { "accept" },
                 reason: format!(
-                    "its word {} is unknown; write no-prefix, eviction or restarts, separated by commas",
+                    "its word {} is unknown; write no-prefix, new-prefix, eviction or restarts, separated by commas",
                     index + 1
                 ),
             })

@@ -125,9 +125,12 @@ impl FirstStatements for Claim<'_> {
             .begin_and_claim(session, &mut rows, table, row_wait)
             .await?;
         // Only the claim shows which table this connection uses.
-        if let Some(comparison) = Comparison::if_due(self.lease, self.pool, rows.table()) {
+        let quorum = &self.lease.quorum;
+        if let Some(comparison) = Comparison::if_due(quorum, options, self.pool, rows.table()) {
             session.rollback().await?;
             if let Err(refusal) = comparison.run(session).await? {
+                // The caller commits, as after any claim whose body does not run.
+                session.begin(dialect.statements(1).begin_sweep).await?;
                 return Ok((rows, Some(Err(refusal))));
             }
             rows = Rows::of(self.lease)?;

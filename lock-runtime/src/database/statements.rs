@@ -165,6 +165,14 @@ impl Dialect {
         }
     }
 
+    /// Returns the statement that reads the table's id, which the claims also return.
+    pub(super) fn table_id(self) -> &'static str {
+        match self {
+            Self::Postgres => "SELECT convert_to('lock_claims_v1'::regclass::oid::text, 'UTF8')",
+            Self::Sqlite => "SELECT CAST('main' AS BLOB)",
+        }
+    }
+
     pub(super) fn receipts(self) -> &'static ReceiptStatements {
         match self {
             Self::Postgres => &POSTGRES_RECEIPTS,

@@ -15,6 +15,9 @@ static INSTALLED: OnceCell<Installed> = OnceCell::new();
 /// manager that has not been created yet, which would accept calls that no shutdown waits for.
 static STOPPING: Mutex<Weak<ManagerInner>> = Mutex::new(Weak::new());
 
+/// The last manager from `from_env`, which has the prefix that an implicit manager would get.
+pub(super) static FROM_ENV: Mutex<Weak<ManagerInner>> = Mutex::new(Weak::new());
+
 struct Installed {
     manager: LockManager,
     /// Whether the manager was created from `LOCK_NODES` because `install` had not been called.
@@ -28,6 +31,12 @@ tokio::task_local! {
 /// Returns the manager of the enclosing [`scope`](LockManager::scope), if there is one.
 pub(crate) fn scoped() -> Option<LockManager> {
     SCOPED.try_with(LockManager::clone).ok()
+}
+
+/// Returns the manager whose prefix guarded functions will use. It creates none, because `install` would then fail.
+pub(crate) fn existing() -> Option<Arc<ManagerInner>> {
+    let manager = scoped().or_else(|| INSTALLED.get().map(|it| it.manager.clone()));
+    manager.map_or_else(|| FROM_ENV.locked().upgrade(), |it| Some(it.inner))
 }
 
 /// Records that `manager` is shutting down. Returns the global manager if that is another one, and was created from
@@ -76,7 +85,16 @@ pub fn install(manager: LockManager) -> Result<(), AlreadyInstalled> {
         manager,
         is_implicit: false,
     };
-    INSTALLED.set(installed).map_err(|_| AlreadyInstalled)
+    let installed = INSTALLED
+        .try_insert(installed)
+        .map_err(|_| AlreadyInstalled)?;
+    installed
+        .manager
+        .inner
+        .quorum
+        .is_of_process
+        .store(true, Ordering::Relaxed);
+    Ok(())
 }
 
 /// Returns the manager that a guarded function would use here.

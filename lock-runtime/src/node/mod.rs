@@ -34,8 +34,8 @@ pub(crate) use redis::admin::facts::{Diagnosis, ServerFound};
 pub(crate) use redis::commands::server_error::{ServerError, ServerErrorKind};
 /// The key naming rules. All kinds of node share them, so an in-memory test rejects the same keys as production.
 pub(crate) use redis::keys::{
-    MAX_PERMITS, OUTLINES, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, VOTES, is_alias, permit_of,
-    reserved,
+    MAX_PERMITS, OUTLINES, PREFIXES, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, VOTES, is_alias,
+    permit_of, reserved,
 };
 pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Risk {
     NoPrefix,
+    /// The table has the program's records only under another prefix.
+    NewPrefix,
     /// A server deletes keys when its memory is full.
     Eviction,
     /// One of several servers does not report its restarts.
@@ -12,11 +14,17 @@ pub(crate) enum Risk {
 }
 
 impl Risk {
-    pub(crate) const ALL: [Self; 3] = [Self::NoPrefix, Self::Eviction, Self::Restarts];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::NoPrefix,
+        Self::NewPrefix,
+        Self::Eviction,
+        Self::Restarts,
+    ];
 
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::NoPrefix => "no-prefix",
+            Self::NewPrefix => "new-prefix",
             Self::Eviction => "eviction",
             Self::Restarts => "restarts",
         }
@@ -62,4 +70,6 @@ pub(crate) struct RiskSettings {
     pub(crate) lacks_prefix: bool,
     /// Whether the node is a Sentinel group or a Cluster without `replicas=`.
     pub(crate) lacks_replicas: bool,
+    /// Whether all nodes are in memory, and were added in code.
+    pub(crate) is_for_tests: bool,
 }

@@ -187,16 +187,22 @@ async fn the_number_of_suppressed_lines_follows_without_another_event() {
     abandon(&locks, |id| handler(Path(id))).await;
     sleep(SECOND * 41).await;
 
-    assert_eq!(lines("it was cancelled 30s after").len(), 1);
-    let totals = lines("more functions");
-    assert!(
-        matches!(&*totals, [line] if line.contains("outcome=\"timed_out\" count=9999")),
-        "{totals:?}"
-    );
+    assert_eq!(total(r#"outcome="timed_out""#), 10_000);
 
     abandon(&locks, plain).await;
     locks.shutdown(SECOND).await;
-    assert!(lines("more functions")[1].ends_with("count=9999"));
+    assert_eq!(total("WARN"), 10_000);
+}
+
+/// Adds up the events that the lines with this text stand for.
+fn total(text: &str) -> u32 {
+    let events = |line: &String| match line.rsplit_once(' ').unwrap().1.split_once('=').unwrap() {
+        ("left_out", more) => 1 + more.parse::<u32>().unwrap(),
+        (_, count) => count.parse().unwrap(),
+    };
+    let lines = lines(text);
+    assert!(lines.len() < 20, "{lines:?}");
+    lines.iter().map(events).sum()
 }
 
 #[tokio::test(start_paused = true)]

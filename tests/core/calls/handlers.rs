@@ -207,7 +207,10 @@ async fn a_parameter_that_no_router_accepts_rules_a_handler_out() {
     assert_eq!(writes_with!(u64, 1), [1, 1]);
     assert_eq!(writes_with!(Id, 1), [1, 1]);
     assert_eq!(writes_with!(Option<f64>, None), [1, 1]);
-    assert_eq!(writes_with!(&'static Option<u8>, &None), [2, 2]);
+    assert_eq!(
+        writes_with!(&'static Shop, Box::leak(Box::default())),
+        [2, 2]
+    );
     assert_eq!(writes_with!(Vec<String>, Vec::new()), [1, 1]);
     assert_eq!(writes_with!(String, String::new()), [2, 2]);
 }

@@ -22,13 +22,18 @@ async fn they_succeed_with_serializable_as_the_default_and_behind_pgbouncer() {
 
         // An acceptance counts for one pool, so each of these makes the comparison.
         let pools = futures_util::future::join_all((0..20).map(|_| connect(&url, 1))).await;
-        let calls = pools
-            .iter()
-            .zip(0..)
-            .map(|(db, id)| alone().scope(pay(db, id)));
+        let calls = pools.iter().zip(0..).map(|(db, id)| {
+            alone().scope(async move {
+                // Half of them compare at startup instead.
+                if id % 2 == 0 {
+                    create_table(&unprepared(db)).await.unwrap();
+                }
+                pay(db, id).await
+            })
+        });
         try_join_all(calls).await.unwrap();
 
-        let outlines = "SELECT count(*) FROM lock_claims_v1 WHERE owner = 'outline'";
+        let outlines = "SELECT count(*) FROM lock_claims_v1 WHERE position('= first:*' IN key) > 0";
         assert_eq!(postgres.query(outlines), "1");
     }
 }

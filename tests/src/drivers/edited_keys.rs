@@ -7,13 +7,13 @@ use lock_runtime::transaction::{Database, Dialect};
 use lock_runtime::{LockError, LockManager, distributed_lock, memory};
 use std::sync::Arc;
 
-const TOP_UP: &str = concat!(module_path!(), "::top_up");
+pub(super) const TOP_UP: &str = concat!(module_path!(), "::top_up");
 const FEES: &str = concat!(module_path!(), "::fees");
 
 const FIRST: u32 = 1;
 
 /// In the year 2286.
-const LATER: u64 = 9_999_999_999_999;
+pub(super) const LATER: u64 = 9_999_999_999_999;
 
 async fn credit<D: Driver>(tx: &mut Connection<D>) -> Result<(), LockError> {
     let credit = "UPDATE account SET cents = cents + 1".to_owned();
@@ -32,7 +32,7 @@ async fn fees<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
 }
 
 /// Inserts a row, with a record that ends at this time, if any.
-async fn plant(db: &impl Database, key: &str, ends: Option<u64>) {
+pub(super) async fn plant(db: &impl Database, key: &str, owner: &str, ends: Option<u64>) {
     let bytes = if dialect(db).await == Dialect::Sqlite {
         "BLOB"
     } else {
@@ -43,7 +43,7 @@ async fn plant(db: &impl Database, key: &str, ends: Option<u64>) {
     });
     let insert = format!(
         "INSERT INTO lock_claims_v1 (key, owner, expires_ms, receipt, receipt_ends_ms) \
-         VALUES (CAST('{key}' AS {bytes}), CAST('ended' AS {bytes}), {LATER}, {record})"
+         VALUES (CAST('{key}' AS {bytes}), CAST('{owner}' AS {bytes}), {LATER}, {record})"
     );
     query(db, insert.leak()).await;
 }
@@ -63,7 +63,7 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
             true,
         ),
         (FEES, &["cron:fees"], &[("cron:fees", record)], true),
-        // The last release has written no outline.
+        // 0.1.17 has written no outline.
         (TOP_UP, &[], &[("topup:1:v1", record)], false),
         (
             "another::function",
@@ -101,12 +101,13 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
             plant(
                 db,
                 &format!("{prefix}lock-runtime:outline:{name} = {outline}"),
+                "outline",
                 None,
             )
             .await;
         }
         for (key, ends) in rows {
-            plant(db, &format!("{prefix}{key}"), *ends).await;
+            plant(db, &format!("{prefix}{key}"), "ended", *ends).await;
         }
 
         let builder = LockManager::builder().node(memory()).prefix(prefix);

@@ -11,6 +11,7 @@ pub mod once_per;
 pub mod rule;
 mod safe_defaults;
 pub mod standby;
+mod startup;
 
 use crate::Postgres;
 use futures_util::future::BoxFuture;

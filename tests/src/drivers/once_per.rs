@@ -211,6 +211,7 @@ pub async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
     }
     Box::pin(super::safe_defaults::check_all::<D>(db)).await;
     Box::pin(super::edited_keys::check_all::<D>(db)).await;
+    Box::pin(super::startup::check_all::<D>(db)).await;
 }
 
 /// Runs the cases of `once_per` on PostgreSQL.

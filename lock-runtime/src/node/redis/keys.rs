@@ -23,6 +23,9 @@ pub(crate) const PROBE: &str = "lock-runtime:check";
 /// How the keys of the outline rows in `lock_claims_v1` begin, without the prefix.
 pub(crate) const OUTLINES: &str = "lock-runtime:outline:";
 
+/// How the keys of the rows that list the prefixes begin. No prefix precedes them.
+pub(crate) const PREFIXES: &str = "lock-runtime:prefix:";
+
 /// The key that stores operators' requests to rerun jobs, without the prefix.
 pub(crate) const RERUNS: &str = "lock-runtime:reruns-v1";
 
@@ -52,8 +55,8 @@ pub(crate) fn reserved(key: &str, prefix: &str) -> Option<&'static str> {
         Some("the lock nodes use it themselves; use another key")
     } else if key == PROBE {
         Some("`check` uses it to test permissions; use another key")
-    } else if key.starts_with(OUTLINES) {
-        Some("it stores the outline of a function's key; use another key")
+    } else if key.starts_with(OUTLINES) || key.starts_with(PREFIXES) {
+        Some("`lock_claims_v1` uses it to detect an edited key or prefix; use another key")
     } else if !key.contains(FENCE) && !key.contains(SUFFIX_START) {
         None
     } else if is(FENCE) {

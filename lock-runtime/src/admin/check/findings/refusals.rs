@@ -43,6 +43,7 @@ impl Findings {
                     "a service does not start, unless its code sets the prefix",
                     "if the service has a prefix, set LOCK_PREFIX here too. If it has run without one, it must stay without one, so",
                 ),
+                Risk::NewPrefix => continue,
                 Risk::Eviction => (
                     "it is refused, because it evicts keys",
                     "a new process does not use it",

@@ -1,6 +1,7 @@
 //! Each test compiles a project.
 
 mod guide;
+mod rollouts;
 
 use super::project::{Project, Source};
 use crate::docs::pages::text::{block, read, repository};
