@@ -4,6 +4,7 @@ use std::any::type_name;
 use std::collections::HashMap;
 
 use crate::error::ConfigError;
+use crate::options::Storage;
 
 /// A function that the attribute has registered.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub struct Registered {
     pub(crate) is_named: bool,
     /// Whether the function has the `manager` argument.
     pub(crate) has_manager: bool,
+    pub(crate) storage: Storage,
     is_once_per: bool,
 }
 
@@ -44,6 +46,7 @@ impl Registered {
             inner_type: type_name::<Inner>,
             is_named: false,
             has_manager: false,
+            storage: Storage::Table,
             is_once_per: false,
         }
     }
@@ -52,6 +55,13 @@ impl Registered {
     #[must_use]
     pub const fn with_manager(mut self) -> Self {
         self.has_manager = true;
+        self
+    }
+
+    /// Records that the function has `transaction`.
+    #[must_use]
+    pub const fn with_transaction(mut self) -> Self {
+        self.storage = Storage::Transaction;
         self
     }
 

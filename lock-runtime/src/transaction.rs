@@ -95,7 +95,7 @@ use crate::{database, manager};
 /// Creates the `lock_claims_v1` table if it does not exist, and checks that this program will find its records there.
 ///
 /// Build the lock manager first. The check uses its prefix, and is otherwise left to each function's first call, by which
-/// time a rollout may have replaced all old replicas.
+/// time a rollout may have replaced all old replicas. That also happens if this database user cannot read and write the table.
 ///
 /// Many replicas can call this concurrently. If the table exists, the call needs no permission to create
 /// tables. The call that creates it logs a line at `INFO`. After the first deployment, that line means that the

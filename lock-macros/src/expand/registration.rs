@@ -33,13 +33,17 @@ pub(super) fn register(
         .manager
         .as_ref()
         .map(|_| quote_spanned!(mixed=> .with_manager()));
+    let transaction = options
+        .transaction
+        .as_ref()
+        .map(|_| quote_spanned!(mixed=> .with_transaction()));
     let location = quote_spanned!(mixed=> #krate::__private::concat!(#krate::__private::file!(), ":", #krate::__private::line!()));
     Some(quote_spanned! {mixed=>
         .registered({
             enum __LockInner {}
             const __LOCK_FUNCTION: #krate::__private::Registered =
                 #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #location)
-                    #named #once_per #manager;
+                    #named #once_per #manager #transaction;
             #krate::__private::submit!(__LOCK_FUNCTION);
             &__LOCK_FUNCTION
         })

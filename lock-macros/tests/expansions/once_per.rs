@@ -53,7 +53,8 @@ impl Service {
                             ::lock_runtime::__private::line!()
                         ),
                     )
-                    .once_per();
+                    .once_per()
+                    .with_transaction();
                 ::lock_runtime::__private::submit!(__LOCK_FUNCTION);
                 &__LOCK_FUNCTION
             });

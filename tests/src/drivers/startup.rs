@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 const CARD: &str = concat!(module_path!(), "::card");
 const EXECUTE: &str = concat!(module_path!(), "::execute");
+const TENANT: &str = concat!(module_path!(), "::for_tenant");
 const OTHER: &str = "lock_tests::former::credit";
 
 #[distributed_lock(idempotency_key = "card:{id}", remember = "1h", request = (), ttl = "30s", database = db)]
@@ -59,7 +60,7 @@ type Case = (&'static [Row], Option<&'static str>);
 const OLD: Row = Record("a:old:1");
 
 #[rustfmt::skip]
-const EDITS: [Case; 13] = [
+const EDITS: [Case; 14] = [
     (&[Function("a:", TOP_UP, "old:*", LIVE), OLD], Some("was `old:*` and is now `top-up:*:v1`")),
     (&[Function("a:", CARD, "old:*", LIVE), OLD], Some("was `old:*` and is now `card:*`")),
     (&[Function("a:", OTHER, "old:*", LIVE), OLD], Some("with the key `old:*` is gone")),
@@ -73,12 +74,15 @@ const EDITS: [Case; 13] = [
     (&[Function("a:", "billing::credit", "old:*", FOREIGN), OLD], None),
     (&[Function("a:", TOP_UP, "old:*", "outline"), OLD, Record("a:top-up:1:v1")], None),
     (&[OLD], None),
+    // Format 7 has no row for a function without `transaction`, so this was another method's.
+    (&[Function("a:", CARD, "old:*", "outline"), OLD], None),
 ];
 
 #[rustfmt::skip]
-const PREFIXES: [Case; 10] = [
+const PREFIXES: [Case; 11] = [
     (&[Prefix("b:"), Function("b:", CARD, "card:*", LIVE), Record("b:card:1")], Some("was `b:` and is now `a:`")),
     (&[Record("card:1")], Some("remove the prefix")),
+    (&[Record("card:1"), Function("a:", TENANT, "tenant:*", LIVE)], Some("remove the prefix")),
     (&[Function("", CARD, "card:*", "outline"), Record("card:1")], Some("remove the prefix")),
     (&[Prefix("b:"), Function("b:", CARD, "card:*", LIVE)], None),
     // Two prefixes already share the table.
@@ -167,9 +171,8 @@ impl<D: Driver> Site<'_, D> {
 
     /// Without `create_table`, only the edited function is refused.
     async fn check_first_calls(&self) {
-        const TENANT: &str = concat!(module_path!(), "::for_tenant");
         self.reset(&[
-            Function("c:", CARD, "old:*", "outline"),
+            Function("c:", CARD, "old:*", LIVE),
             Function("c:", TENANT, "old:*", "outline"),
             Record("c:old:1"),
         ])
@@ -203,6 +206,22 @@ impl<D: Driver> Site<'_, D> {
             .await
             .expect_err("the edit is on the second page");
     }
+
+    /// The only live record comes after a page of expired ones.
+    async fn check_expired_records(&self) {
+        self.reset(&[
+            Prefix("b:"),
+            Function("b:", CARD, "old:*", LIVE),
+            Record("b:old:1"),
+            Record("b:card:999"),
+        ])
+        .await;
+        for number in 100..350 {
+            plant(self.db, &format!("b:card:{number}"), "ended", Some(1)).await;
+        }
+        self.start("b:", "").await.expect("the key is deployed");
+        self.start("a:", "").await.expect_err("the prefix is new");
+    }
 }
 
 /// Empties the table.
@@ -213,4 +232,5 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
     site.check_second_prefixes().await;
     site.check_first_calls().await;
     site.check_many_rows().await;
+    site.check_expired_records().await;
 }

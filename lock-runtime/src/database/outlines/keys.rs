@@ -12,7 +12,8 @@ pub(super) struct Row {
     /// The key, after the start that was searched for.
     pub(super) rest: String,
     pub(super) owner: String,
-    has_record: bool,
+    /// `live`, `expired` or `none`.
+    record: String,
 }
 
 /// Some keys, without their prefix, that fit an outline and have a record.
@@ -35,11 +36,16 @@ pub(super) async fn sample(
 ) -> Result<Sample, DatabaseError> {
     let head = outline.split_once('*').map_or(outline, |(head, _)| head);
     let rows = list(session, &[prefix, head].concat(), "").await?;
-    let with_record = rows.iter().filter(|row| row.has_record);
-    let keys = with_record.map(|row| [head, &row.rest].concat());
+    let is_partial = rows.len() == PAGE_SIZE && head != outline;
+    // Expired records can fill a page. They then stand for the live ones that may follow.
+    let has_record = |row: &&Row| row.record == "live" || is_partial && row.record == "expired";
+    let keys = rows
+        .iter()
+        .filter(has_record)
+        .map(|row| [head, &row.rest].concat());
     Ok(Sample {
         keys: keys.filter(|key| fits(outline, key)).collect(),
-        is_partial: rows.len() == PAGE_SIZE && head != outline,
+        is_partial,
     })
 }
 
@@ -76,11 +82,11 @@ async fn list(
     let text = |hex: &str| String::from_utf8(hex::decode(hex).ok()?).ok();
     let row = |entry: &str| {
         let (key, rest) = entry.split_once(' ')?;
-        let (has_record, owner) = rest.split_once(' ')?;
+        let (record, owner) = rest.split_once(' ')?;
         Some(Row {
             rest: text(key)?.strip_prefix(start)?.to_owned(),
             owner: text(owner).unwrap_or_default(),
-            has_record: has_record == "1",
+            record: record.to_owned(),
         })
     };
     let page = String::from_utf8(page.unwrap_or_default()).unwrap_or_default();

@@ -9,6 +9,7 @@ use super::program::Program;
 use crate::database::{DatabaseError, Session};
 use crate::node::PREFIXES;
 use crate::node::risks::Risk;
+use crate::registry::{self, Registered};
 use crate::util::fmt::Escaped;
 
 impl Program<'_> {
@@ -18,9 +19,14 @@ impl Program<'_> {
         session: &mut impl Session,
         known: &[Known],
     ) -> Result<Option<Arc<str>>, DatabaseError> {
+        // A function with `manager` may have used this prefix while the process had another.
+        let shows_prefix = |row: &Known| {
+            let is_apart = |it: &Registered| it.has_manager && it.outline == row.outline;
+            row.is_of_this_program() && !registry::functions().any(is_apart)
+        };
         if !self.has_own_prefix
             || self.quorum.risks.accepted.contains(Risk::NewPrefix)
-            || known.iter().any(Known::is_of_this_program)
+            || known.iter().any(shows_prefix)
         {
             return Ok(None);
         }
@@ -81,7 +87,7 @@ impl Program<'_> {
         };
         format!(
             "the prefix was `{}` and is now `{}`, so finished work would be done again; {restore}. For a deliberate second \
-             prefix, as for a tenant, staging or tests, start once with {}, and then remove `new-prefix`, because it turns this check off",
+             prefix, as for a tenant, staging or tests, start once with {}, and remove `new-prefix` after the first payment or job, because it turns this check off",
             Escaped(old),
             Escaped(&self.quorum.prefix),
             accepted.with([Risk::NewPrefix]).setting()

@@ -1,8 +1,12 @@
 -- Reads a page of up to 200 keys, starting at the key $1. The response is a comma-separated list, and each entry is
--- `<hex-encoded key> <1 if it has an unexpired record, and otherwise 0> <hex-encoded owner>`.
-SELECT convert_to(coalesce(string_agg(encode(key, 'hex') || ' ' || has_record::int || ' ' || encode(owner, 'hex'), ','), ''), 'UTF8')
+-- `<hex-encoded key> <`live`, `expired` or `none`, for its record> <hex-encoded owner>`.
+SELECT convert_to(coalesce(string_agg(encode(key, 'hex') || ' ' || record || ' ' || encode(owner, 'hex'), ','), ''), 'UTF8')
 FROM (
-    SELECT key, owner, coalesce(length(receipt) > 0 AND receipt_ends_ms > {now_ms}, false) AS has_record
+    SELECT key, owner, CASE
+        WHEN coalesce(length(receipt), 0) = 0 THEN 'none'
+        WHEN receipt_ends_ms > {now_ms} THEN 'live'
+        ELSE 'expired'
+    END AS record
     FROM lock_claims_v1
     WHERE key >= $1
     ORDER BY key
