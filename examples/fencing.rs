@@ -49,8 +49,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     first.lost().await;
 
     let second = order.acquire().await?;
-    row.write("second", second.fence());
-    row.write("first", first.fence());
+    row.write("second", second.fence().ok_or("the lock is not fenced")?);
+    row.write("first", first.fence().ok_or("the lock is not fenced")?);
     second.release().await?;
 
     locks.shutdown(Duration::from_secs(20)).await;

@@ -38,9 +38,10 @@ async fn replica(role: &str) {
                 println!("{}", delay.as_micros());
             })
         })),
-        "endless" => {
-            tokio::spawn(locks.repeat(move || job.clone().run(move |lease| endless(lease.fence()))))
-        }
+        "endless" => tokio::spawn(locks.repeat(move || {
+            job.clone()
+                .run(move |lease| endless(lease.fence().expect("it is fenced")))
+        })),
         _ => tokio::spawn(
             locks
                 .lead(role)

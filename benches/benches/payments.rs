@@ -113,20 +113,20 @@ async fn plain_sql(shop: Shop, way: Way, account: i64, id: i64) -> Result<i64, E
 }
 
 #[distributed_lock(key = "pay:{id}", ttl = "8s", wait = "1m", remember = "24h", request = &account, manager = shop.locks,
-    database = shop.db, transaction = tx)]
+    database = shop.db, transaction = tx, name = "pay")]
 #[distributed_lock(key = "account:{account}", ttl = "8s", wait = "1m", manager = shop.locks)]
 async fn two_attributes(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
 #[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
-    manager = shop.locks, database = shop.db, transaction = tx, redis = optional)]
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, name = "pay")]
 async fn optional(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
 
 #[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
-    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, release = background)]
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, release = background, name = "pay")]
 async fn background(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     debit(tx, READ, account, id).await
 }
@@ -150,13 +150,13 @@ async fn with_decline(shop: Shop, account: i64, id: i64) -> Result<Result<i64, (
 }
 
 #[distributed_lock(keys = ["pay:{id}", "account:{account}"], ttl = "8s", wait = "1m", remember = "24h", request = &account,
-    manager = shop.locks, database = shop.db, transaction = tx, redis = optional)]
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, name = "pay")]
 async fn with_account_key(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     checked_debit(tx, account, id).await
 }
 
 #[distributed_lock(key = "pay:{id}", ttl = "8s", wait = "1m", remember = "24h", request = &account,
-    manager = shop.locks, database = shop.db, transaction = tx, redis = optional)]
+    manager = shop.locks, database = shop.db, transaction = tx, redis = optional, name = "pay")]
 async fn without_account_key(shop: Shop, account: i64, id: i64) -> Result<i64, Error> {
     checked_debit(tx, account, id).await
 }

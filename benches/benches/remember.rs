@@ -23,7 +23,7 @@ async fn pay(locks: LockManager, id: usize, bytes: usize) -> Result<String, Lock
 
 #[distributed_lock(key = "row:1234567:{id:036}", ttl = "30s", wait = "10s", fenced = true, lease = lease, manager = locks)]
 async fn fenced(locks: LockManager, id: usize) -> Result<u64, LockError> {
-    Ok(lease.fence())
+    Ok(lease.fence().expect("it is fenced"))
 }
 
 #[tokio::main]

@@ -31,6 +31,7 @@ pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, Chec
     wait = "3s",
     remember = "24h",
     request = &order,
+    name = "checkout",
     manager = shop.locks
 )]
 pub(crate) async fn checkout_once(

@@ -68,6 +68,7 @@ impl Shop {
         max_hold = "30s",
         remember = "24h",
         request = &order,
+        name = "checkout",
         database = self.pool,
         transaction = tx,
         redis = optional,

@@ -1,10 +1,9 @@
-//! Lists the program's functions that write idempotency records to a database.
+//! Lists the program's jobs and its functions with `remember`, by the key under which they record their work.
 
 use std::any::type_name;
 use std::collections::HashMap;
 
 use crate::error::ConfigError;
-use crate::options::Storage;
 
 /// A function that the attribute has registered.
 #[derive(Debug)]
@@ -23,8 +22,16 @@ pub struct Registered {
     pub(crate) is_named: bool,
     /// Whether the function has the `manager` argument.
     pub(crate) has_manager: bool,
-    pub(crate) storage: Storage,
-    is_once_per: bool,
+    is_job: bool,
+    pub(crate) records: Records,
+}
+
+/// Where a function records that its work is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Records {
+    OnNodes,
+    InTable,
+    InTransaction,
 }
 
 inventory::collect!(Registered);
@@ -46,8 +53,8 @@ impl Registered {
             inner_type: type_name::<Inner>,
             is_named: false,
             has_manager: false,
-            storage: Storage::Table,
-            is_once_per: false,
+            is_job: false,
+            records: Records::OnNodes,
         }
     }
 
@@ -58,10 +65,17 @@ impl Registered {
         self
     }
 
-    /// Records that the function has `transaction`.
+    /// Records that the function writes its record to the table, after its body.
     #[must_use]
-    pub const fn with_transaction(mut self) -> Self {
-        self.storage = Storage::Transaction;
+    pub const fn in_table(mut self) -> Self {
+        self.records = Records::InTable;
+        self
+    }
+
+    /// Records that the function's transaction writes its record to the table.
+    #[must_use]
+    pub const fn in_transaction(mut self) -> Self {
+        self.records = Records::InTransaction;
         self
     }
 
@@ -72,11 +86,15 @@ impl Registered {
         self
     }
 
-    /// Records that the function has `once_per`.
+    /// Records that the function is a job.
     #[must_use]
-    pub const fn once_per(mut self) -> Self {
-        self.is_once_per = true;
+    pub const fn of_job(mut self) -> Self {
+        self.is_job = true;
         self
+    }
+
+    pub(crate) fn uses_table(&self) -> bool {
+        self.records != Records::OnNodes
     }
 
     pub(crate) fn krate(&self) -> &'static str {
@@ -109,15 +127,16 @@ impl Registered {
     }
 }
 
+/// Lists the functions that write their records to a database.
 pub(crate) fn functions() -> impl Iterator<Item = &'static Registered> {
-    inventory::iter::<Registered>()
+    inventory::iter::<Registered>().filter(|function| function.uses_table())
 }
 
-/// Fails if two functions share the outline of a `once_per` template, unless both have the same `name` argument.
+/// Fails if two jobs, or two functions with `remember`, share an outline, unless both have the same `name` argument.
 pub(crate) fn check_copies() -> Result<(), ConfigError> {
     let mut seen = HashMap::new();
-    for function in functions().filter(|function| function.is_once_per) {
-        if let Some(other) = seen.insert(function.outline, function)
+    for function in inventory::iter::<Registered>() {
+        if let Some(other) = seen.insert((function.is_job, function.outline), function)
             && !function.does_same_work_as(other)
         {
             let describe = |it: &Registered| format!("`{}` ({})", it.name, it.location);

@@ -76,7 +76,9 @@ pub fn pairs() -> Vec<([&'static str; 2], bool)> {
         if pair.contains(&"remember") {
             settings.push("request");
         }
-        if pair.iter().any(|name| ["cron", "every"].contains(name))
+        if pair
+            .iter()
+            .any(|name| ["cron", "every", "tick"].contains(name))
             && !pair.contains(&"extend = false")
         {
             settings.push("max_hold");

@@ -17,7 +17,7 @@ const CALLS_PER_SECOND: u32 = 270;
 const SECONDS: u32 = 30;
 
 #[distributed_lock(key = "account:{id}", idempotency_key = "pay:{id}", remember = "365d", request = &id, ttl = "8s", wait = "5s",
-    max_hold = "30s", database = shop.db, transaction = tx, redis = optional, manager = shop.locks)]
+    max_hold = "30s", database = shop.db, transaction = tx, redis = optional, manager = shop.locks, name = "pay")]
 async fn long_form(shop: Shop, id: i64) -> Result<(), Error> {
     sqlx::query(WORK).execute(tx).await?;
     Ok(())

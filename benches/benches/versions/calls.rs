@@ -21,7 +21,7 @@ async fn handler(State(locks): State<LockManager>, Path(name): Path<String>) -> 
     Ok(())
 }
 
-#[distributed_lock(key = "job:{name}", ttl = "30s", wait = "10s", tick = tick, on_busy = error, manager = locks, crate = runtime)]
+#[distributed_lock(key = "job:{name}", ttl = "30s", wait = "10s", max_hold = "30d", tick = tick, on_busy = error, manager = locks, crate = runtime)]
 async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
     Ok(())
 }

@@ -325,7 +325,7 @@ fn every_example_is_valid() {
             }
         }
         match *name {
-            "cron" | "every" => text.push("max_hold = LIMIT".into()),
+            "cron" | "every" | "tick" => text.push("max_hold = LIMIT".into()),
             "zone" | "catch_up" => text.push("cron = SCHEDULE, max_hold = LIMIT".into()),
             "remember" => text.push("request = id".into()),
             "request" => text.push("remember = LIFE".into()),

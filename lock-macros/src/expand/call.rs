@@ -66,7 +66,7 @@ impl Call<'_> {
             )
         };
         let outcome = self.options.database.as_ref().map_or_else(
-            || quote_spanned!(mixed=> #krate::__private::Nodes),
+            || quote_spanned!(mixed=> #krate::__private::Nodes::NEW),
             |database| self.database_outcome(database),
         );
         let import = self
@@ -149,7 +149,7 @@ impl Call<'_> {
         let arguments = if self.stores_outcome() {
             quote_spanned!(mixed=> __lock_store, __lock_body, |__lock_value| #is_success, __lock_codec)
         } else {
-            quote_spanned!(mixed=> #krate::__private::Nodes, __lock_body, |__lock_value| #is_success, ())
+            quote_spanned!(mixed=> #krate::__private::Nodes::NEW, __lock_body, |__lock_value| #is_success, ())
         };
         let ran = if self.options.finishes_on_cancel() {
             let error_text = self.error_text();

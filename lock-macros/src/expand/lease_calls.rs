@@ -19,7 +19,7 @@ pub(super) fn check_fence(options: &Options, function: &Function) -> syn::Result
     match find_call(lease, "fence", body.clone()) {
         Some(method) if !is_shadowed(lease, body) => Err(Error::new(
             method.span(),
-            "without a fencing token, `fence` returns 0 to every holder: add `fenced = true`",
+            "without a fencing token, `fence` returns `None` to every holder: add `fenced = true`",
         )),
         _ => Ok(()),
     }

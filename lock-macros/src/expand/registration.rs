@@ -1,5 +1,4 @@
-//! Registers a function that writes idempotency records to a database, so that the runtime can find a copied or
-//! edited result key.
+//! Registers a job or a function with `remember`, so that the runtime can find a copied or edited key.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote_spanned;
@@ -14,9 +13,7 @@ pub(super) fn register(
     krate: &TokenStream,
 ) -> Option<TokenStream> {
     let options = &args.options;
-    let has_tick = options.cron.is_some() || options.tick.is_some();
-    let has_record = options.remember.is_some() || has_tick && options.transaction.is_some();
-    if !has_record || options.database.is_none() {
+    if options.remember.is_none() && !options.is_job() {
         return None;
     }
 
@@ -26,24 +23,25 @@ pub(super) fn register(
         .name
         .is_some()
         .then(|| quote_spanned!(mixed=> .named()));
-    let once_per = options
-        .once_per
-        .map(|_| quote_spanned!(mixed=> .once_per()));
+    let job = options.is_job().then(|| quote_spanned!(mixed=> .of_job()));
     let manager = options
         .manager
         .as_ref()
         .map(|_| quote_spanned!(mixed=> .with_manager()));
-    let transaction = options
-        .transaction
-        .as_ref()
-        .map(|_| quote_spanned!(mixed=> .with_transaction()));
+    let records = match (&options.database, &options.transaction) {
+        // The record of a job with `every` stays on the nodes.
+        (Some(_), _) if options.every.is_some() => None,
+        (Some(_), Some(_)) => Some(quote_spanned!(mixed=> .in_transaction())),
+        (Some(_), None) => Some(quote_spanned!(mixed=> .in_table())),
+        (None, _) => None,
+    };
     let location = quote_spanned!(mixed=> #krate::__private::concat!(#krate::__private::file!(), ":", #krate::__private::line!()));
     Some(quote_spanned! {mixed=>
         .registered({
             enum __LockInner {}
             const __LOCK_FUNCTION: #krate::__private::Registered =
                 #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #location)
-                    #named #once_per #manager #transaction;
+                    #named #job #manager #records;
             #krate::__private::submit!(__LOCK_FUNCTION);
             &__LOCK_FUNCTION
         })

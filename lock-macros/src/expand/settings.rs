@@ -57,7 +57,7 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
             };
             set("for_once_per", position, once);
         }
-        if options.database.is_some() && options.lease.is_none() {
+        if options.lease.is_none() {
             set("without_lease", remember.span(), TokenStream::new());
         }
         if !options.finishes_on_cancel() {

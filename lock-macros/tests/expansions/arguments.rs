@@ -40,6 +40,7 @@ impl Service {
                 > as app::locks::fallback::FromOutage>::from_outage(
                     __lock_error,
                     __lock_name,
+                    false,
                 )
             };
         }
@@ -62,6 +63,7 @@ impl Service {
                 > as app::locks::fallback::FromOutage>::from_outage(
                     __lock_error,
                     __lock_name,
+                    false,
                 )
             }
         };

@@ -50,6 +50,7 @@ impl Service {
                         > as ::lock_runtime::fallback::FromOutage>::from_outage(
                             __lock_error,
                             __lock_name,
+                            false,
                         )
                     };
                 }
@@ -71,6 +72,7 @@ impl Service {
                         > as ::lock_runtime::fallback::FromOutage>::from_outage(
                             __lock_error,
                             __lock_name,
+                            false,
                         )
                     }
                 };

@@ -15,7 +15,26 @@ impl Service {
             .ttl(::lock_runtime::__private::Duration::from_millis(30000u64))
             .every(::lock_runtime::__private::Duration::from_millis(300000u64))
             .max_hold(::lock_runtime::__private::Duration::from_millis(60000u64))
-            .without_on_cancel(false);
+            .without_on_cancel(false)
+            .registered({
+                enum __LockInner {}
+                const __LOCK_FUNCTION: ::lock_runtime::__private::Registered = ::lock_runtime::__private::Registered::new::<
+                    __LockInner,
+                >(
+                        ::lock_runtime::__private::concat!(
+                            ::lock_runtime::__private::module_path!(), "::", "report"
+                        ),
+                        "report",
+                        ::lock_runtime::__private::module_path!(),
+                        ::lock_runtime::__private::concat!(
+                            ::lock_runtime::__private::file!(), ":",
+                            ::lock_runtime::__private::line!()
+                        ),
+                    )
+                    .of_job();
+                ::lock_runtime::__private::submit!(__LOCK_FUNCTION);
+                &__LOCK_FUNCTION
+            });
         let mut __lock_guard = ::lock_runtime::__private::Guard::new(__lock_request);
         if let ::lock_runtime::__private::Err(__lock_error) = __lock_guard
             .acquire()
@@ -24,7 +43,11 @@ impl Service {
             return <Result<
                 (),
                 Failure,
-            > as ::lock_runtime::fallback::Skipped>::skip(__lock_error, __lock_name);
+            > as ::lock_runtime::fallback::Skipped>::skip(
+                __lock_error,
+                __lock_name,
+                true,
+            );
         }
         let mut __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
             let __lock_body = ::lock_runtime::__private::pin!(
@@ -52,6 +75,7 @@ impl Service {
                 > as ::lock_runtime::fallback::FromOutage>::from_outage(
                     __lock_error,
                     __lock_name,
+                    true,
                 )
             }
         };

@@ -53,8 +53,7 @@ impl Service {
                             ::lock_runtime::__private::line!()
                         ),
                     )
-                    .once_per()
-                    .with_transaction();
+                    .in_transaction();
                 ::lock_runtime::__private::submit!(__LOCK_FUNCTION);
                 &__LOCK_FUNCTION
             });

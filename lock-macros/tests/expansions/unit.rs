@@ -21,6 +21,7 @@ impl Service {
             return <() as ::lock_runtime::fallback::Skipped>::skip(
                 __lock_error,
                 __lock_name,
+                false,
             );
         }
         let __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
@@ -38,6 +39,7 @@ impl Service {
                 <() as ::lock_runtime::fallback::FromOutage>::from_outage(
                     __lock_error,
                     __lock_name,
+                    false,
                 )
             }
         };

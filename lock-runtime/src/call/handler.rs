@@ -205,7 +205,7 @@ impl Guard {
                 "it was cancelled {LIMIT:?} after its client had disconnected; set max_hold if it needs more time"
             )),
         };
-        let work = |guard: Self| guard.complete(Nodes, limited, |_| true, ());
+        let work = |guard: Self| guard.complete(Nodes::NEW, limited, |_| true, ());
         // The first poll spawns the task, which then reports its own outcome.
         drop(self.in_task(work, failure).now_or_never());
     }

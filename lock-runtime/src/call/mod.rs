@@ -385,7 +385,7 @@ impl Guard {
     /// Acquires a plain lock or a job's lock (steps 1 and 2). Used with [`run`](Self::run) and
     /// [`finish`](Self::finish), this lets the body run in place.
     pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
-        Box::pin(self.acquire_and_find(Nodes, &()).map_ok(drop))
+        Box::pin(self.acquire_and_find(Nodes::NEW, &()).map_ok(drop))
     }
 
     /// Turns the success of a job that may have stopped early into an error. Returns whether the run has succeeded.
@@ -414,7 +414,7 @@ impl Guard {
         } else {
             Ended::Failed
         };
-        Box::pin(self.end(Nodes, ended).map(drop))
+        Box::pin(self.end(Nodes::NEW, ended).map(drop))
     }
 
     fn lease(&self) -> &Arc<Lease> {

@@ -1,7 +1,5 @@
 //! Detects calls that would read the stored values of another key or another function.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-
 use crate::error::LockError;
 use crate::manager::ManagerInner;
 use crate::node::is_alias;
@@ -9,7 +7,7 @@ use crate::options::LockOptions;
 use crate::telemetry::{SETTING_LINES, log};
 use crate::util::mutex::Locked;
 
-/// The number of entries at which a manager forgets which function used each key. Entries for key templates are kept.
+/// The number of entries at which a manager forgets which function used each key.
 const MAX_KEYS: usize = 1024;
 
 /// Checks a job, or a call with `remember` or `fenced`, for a key of the form `{L}`, which shares its stored values
@@ -40,30 +38,21 @@ pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Res
     Ok(())
 }
 
-/// Warns if another function with `remember` has used the same key. Key templates are compared too, because the other
-/// function may have used the key long ago or on another service replica.
+/// Warns if another function with `remember` has used the same key. The registry cannot see a key from a constant or
+/// the builder API.
 pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
-    let Some(remember) = &options.remember else {
+    if options.remember.is_none() {
         return;
-    };
+    }
     let name = options.name;
-    let key = options.first_key().digest();
-    // Ignore templates with only placeholders and punctuation, which say nothing about whether keys collide.
-    let template = remember
-        .template
-        .filter(|template| template.contains(char::is_alphanumeric))
-        .map(|template| BuildHasherDefault::<DefaultHasher>::default().hash_one(template));
-    let others = {
+    let other = {
         let mut names = manager.remember_key_users.locked();
         if names.len() >= MAX_KEYS {
-            names.retain(|(is_template, _), _| *is_template);
+            names.clear();
         }
-        [
-            names.insert((false, key), name),
-            template.and_then(|template| names.insert((true, template), name)),
-        ]
+        names.insert(options.first_key().digest(), name)
     };
-    if let Some(other) = others.into_iter().flatten().find(|other| *other != name)
+    if let Some(other) = other.filter(|other| *other != name)
         && SETTING_LINES.may_log(name, "shared result").is_some()
     {
         log!(

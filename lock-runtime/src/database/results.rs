@@ -231,8 +231,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     async fn pass_point_of_no_return(&self, lease: &LeaseInner) -> Result<(), LockError> {
         let key = self.options.first_key();
         let ttl = self.options.result_ttl();
-        let no_owner = || LockError::no_quorum(&key, "cannot create a random owner", Vec::new());
-        let marks = lease.earlier_marks().ok_or_else(no_owner)?;
+        let marks = lease.earlier_marks()?;
         let in_redis = marks.read_age(&|| lease.check_valid()).await?;
         if in_redis.is_some() {
             self.in_redis.get_or_init(|| marks);
@@ -258,7 +257,9 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             // Copy the marker from Redis to the table, so that the key stays in doubt even if Redis loses it.
             RowState::Nothing if in_redis.is_some() => {}
             RowState::Nothing => {
-                let owner = self.quorum.new_owner().map_err(|_| no_owner())?;
+                let no_owner =
+                    |_| LockError::no_quorum(&key, "cannot create a random owner", Vec::new());
+                let owner = self.quorum.new_owner().map_err(no_owner)?;
                 mark.owner = Some(self.owner.get_or_init(|| owner).clone());
                 mark.request_hash = self.options.request_hash().map(Box::from);
                 return self.write_mark(row, &mark).await;

@@ -46,12 +46,13 @@ pub enum ConfigError {
         is_from_env: bool,
     },
 
-    /// Two functions in this program have the same `once_per` template, apart from the names of its placeholders.
+    /// Two jobs in this program have the same key, or two functions with `remember` or `once_per` have the same result
+    /// key, apart from the names of its placeholders.
     #[error(
-        "{} and {} share the `once_per` template `{outline}`, so one would return the other's result without running; \
-         give the new function its own template. Deployed functions must keep their templates, or a retry pays twice. \
-         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`, \
-         after which a call whose id the other has used does not run",
+        "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run; \
+         give the new function its own key. Deployed functions must keep their keys, or finished work is done again. \
+         If they do the same work, or both are deployed, give both the same `name`, \
+         after which a call does not run if the other has used its key",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

@@ -266,7 +266,8 @@ impl Term {
     /// Returns the [fencing token](Lease::fence), which increases with each term.
     #[must_use]
     pub fn fence(&self) -> u64 {
-        self.0.fence()
+        // `lead` always requests a token.
+        self.0.fence().unwrap_or(0)
     }
 
     /// Returns the lease on this term's lock.

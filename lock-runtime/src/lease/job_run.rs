@@ -61,11 +61,18 @@ impl LeaseInner {
         }
     }
 
-    /// Whether this is a job whose body has seen the shutdown, so that even its `Ok` may leave work undone. A job with
-    /// `every` is exempt, because its next run continues that work, unless another kind of job around it needs that run.
+    /// Whether this is a job whose body has seen the shutdown, so that its `Ok` becomes an error. A job with `every` is
+    /// exempt, because it saves its progress by returning `Ok`, unless another kind of job around it needs that run.
     pub(crate) fn may_have_stopped_early(&self) -> bool {
-        let is_periodic = |job: &Self| matches!(job.options.schedule, Some(Schedule::Every(_)));
-        self.run.has_seen_shutdown.load(Ordering::Acquire) && !self.jobs().all(is_periodic)
+        self.has_seen_shutdown() && !self.jobs().all(Self::is_periodic)
+    }
+
+    pub(super) fn has_seen_shutdown(&self) -> bool {
+        self.run.has_seen_shutdown.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_periodic(&self) -> bool {
+        matches!(self.options.schedule, Some(Schedule::Every(_)))
     }
 
     /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is

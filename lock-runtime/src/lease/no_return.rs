@@ -178,6 +178,12 @@ impl LeaseInner {
         self.no_return.has_requested_mark.load(Ordering::Acquire)
     }
 
+    /// Whether `point_of_no_return` has told the body of an earlier call's marker, or has found that there is none.
+    pub(crate) fn knows_of_earlier_mark(&self) -> bool {
+        let outcome = self.no_return.outcome.get().and_then(|cell| cell.get());
+        matches!(outcome, Some(Ok(()) | Err(LockError::InDoubt { .. })))
+    }
+
     pub(crate) fn report_doubt(&self, reason: &'static str) {
         let name = self.options.name;
         self.metrics.result(ResultOutcome::InDoubt);

@@ -270,7 +270,7 @@ impl Worker {
             let locks = self.record(&[key], ttl, &lease);
             let majority = shared.scenario.nodes / 2 + 1;
             let recorder = &mut shared.network().recorder;
-            let run = recorder.job_began(client, (key, tick), lease.fence(), majority);
+            let run = recorder.job_began(client, (key, tick), lease.fence().unwrap_or(0), majority);
             let shared = Arc::clone(&shared);
             async move {
                 let _locks = locks;
@@ -416,7 +416,7 @@ impl Worker {
     fn record(&self, keys: &[usize], ttl: u64, lease: &Arc<Lease>) -> RecordedLocks {
         let now = self.clock.now();
         let remaining = lease.remaining();
-        let fence = lease.fence();
+        let fence = lease.fence().unwrap_or(0);
         let recorder = &mut self.shared.network().recorder;
         let permit = [lease.permit()];
         let scenario = &self.shared.scenario;

@@ -12,11 +12,13 @@ pub(super) fn describe_lease(command: &mut Command, lease: &Lease, has_permits: 
     command.env("LOCK_KEY", lease.key());
     if has_permits {
         command.env("LOCK_PERMIT", lease.permit().to_string());
-        command.env_remove("LOCK_FENCE");
     } else {
-        command.env("LOCK_FENCE", lease.fence().to_string());
         command.env_remove("LOCK_PERMIT");
     }
+    match lease.fence() {
+        Some(fence) => command.env("LOCK_FENCE", fence.to_string()),
+        None => command.env_remove("LOCK_FENCE"),
+    };
     match lease.due() {
         Some(due) => command.env(
             "LOCK_DUE",

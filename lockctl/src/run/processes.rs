@@ -16,14 +16,15 @@ pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The name of a guard in the process list. Below a nested one, its own `lockctl` sends the signals.
 pub(super) const GUARD_NAME: &str = "lock-guard";
 
-/// The most survivors that a warning names.
+/// The most processes that a warning names.
 const MAX_NAMED: usize = 10;
 
 #[derive(Clone, Copy)]
 pub(super) struct Processes {
     pub(super) group: Group,
-    /// `None` if only the group counts.
+    /// `None` if the system does not list its processes.
     tree: Option<Tree>,
+    is_group_only: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -74,7 +75,11 @@ impl Processes {
             since,
             session: None,
         });
-        Self { group, tree }
+        Self {
+            group,
+            tree,
+            is_group_only: false,
+        }
     }
 
     /// Looks for the processes below this one from now on, because the guard has exited.
@@ -86,7 +91,7 @@ impl Processes {
 
     /// Leaves the processes outside the group alone from now on.
     pub(super) fn spare_other_groups(&mut self) {
-        self.tree = None;
+        self.is_group_only = true;
     }
 
     /// Leaves the processes outside the command's session alone from now on. A daemon has its own session, whereas a step
@@ -144,19 +149,59 @@ impl Processes {
         !self.descendants(|_| true).is_empty()
     }
 
-    pub(super) fn warn_of_survivors(self) {
-        let survivors = self.descendants(|_| true);
-        let name = |it: &Process| format!("{} (pid {})", it.name, it.pid);
-        let mut names: Vec<_> = survivors.iter().take(MAX_NAMED).map(name).collect();
-        if survivors.len() > MAX_NAMED {
-            names.push(format!("and {} more", survivors.len() - MAX_NAMED));
-        } else if survivors.is_empty() {
-            names.push(format!("see the process group {}", self.group.0));
+    /// Lists the descendants in the command's session, including those that are left alone.
+    fn in_session(mut self) -> Vec<Process> {
+        self.is_group_only = false;
+        self.spare_daemons();
+        self.descendants(|_| true)
+    }
+
+    pub(super) fn has_any_in_session(self) -> bool {
+        !self.in_session().is_empty()
+    }
+
+    /// Returns the warnings about the processes that the command has not waited for. Call it before they are killed.
+    pub(super) fn describe_leftovers(self) -> Vec<String> {
+        const REMEDY: &str = "let the command wait for them, as with `wait` at the end of a script";
+        let (killed, spared) = if self.is_group_only {
+            let all = self.in_session().into_iter();
+            all.partition(|it| it.group == self.group)
+        } else {
+            (self.descendants(|_| true), Vec::new())
+        };
+
+        let mut warnings = Vec::new();
+        if !killed.is_empty() || !self.group.is_empty() {
+            let names = self.names(&killed);
+            warnings.push(format!(
+                "background processes of the command were killed: {names}; {REMEDY}"
+            ));
         }
+        if !spared.is_empty() {
+            let names = self.names(&spared);
+            warnings.push(format!(
+                "background processes of the command outlive the lock: {names}; {REMEDY}"
+            ));
+        }
+        warnings
+    }
+
+    pub(super) fn warn_of_survivors(self) {
         warn(&format!(
             "the command has left processes that do not end, so they may run beside the next holder: {}",
-            names.join(", ")
+            self.names(&self.descendants(|_| true))
         ));
+    }
+
+    fn names(self, processes: &[Process]) -> String {
+        let name = |it: &Process| format!("{} (pid {})", it.name.escape_debug(), it.pid);
+        let mut names: Vec<_> = processes.iter().take(MAX_NAMED).map(name).collect();
+        if processes.len() > MAX_NAMED {
+            names.push(format!("and {} more", processes.len() - MAX_NAMED));
+        } else if processes.is_empty() {
+            names.push(format!("see the process group {}", self.group.0));
+        }
+        names.join(", ")
     }
 
     /// Lists the descendants, each after its parent, but those of a process only if it `has_listed_children`.
@@ -165,7 +210,7 @@ impl Processes {
             root,
             since,
             session,
-        }) = self.tree
+        }) = self.tree.filter(|_| !self.is_group_only)
         else {
             return Vec::new();
         };

@@ -74,8 +74,8 @@ pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> 
     if run.has_asked_for_terminal {
         sleep(SHELL_NOTICE_DELAY).await;
     }
-    if run.has_killed_others && !options.quiet {
-        warn("background processes of the command were killed; let the command wait for them");
+    for warning in run.leftovers.iter().flatten() {
+        warn(warning);
     }
     match run.stopped_by {
         Some(Stop::Lost) => Err(run.lost_lock_exit(lease, options).await),
@@ -149,8 +149,8 @@ struct Supervisor {
     stopped_by: Option<Stop>,
     /// The termination signal, if any, that `lockctl` received before the command exited.
     termination_signal: Option<Signal>,
-    /// Whether `lockctl` terminated processes that outlived the command.
-    has_killed_others: bool,
+    /// The warnings about processes that outlived the command, once their time is over.
+    leftovers: Option<Vec<String>>,
     may_leave: MayLeave,
     /// How and when the command ended.
     ended: Option<(ExitStatus, Duration)>,
@@ -181,7 +181,7 @@ impl Supervisor {
             stop: None,
             stopped_by: None,
             termination_signal: None,
-            has_killed_others: false,
+            leftovers: None,
             may_leave: MayLeave::Nothing,
             ended: None,
         })
@@ -318,7 +318,7 @@ impl Supervisor {
             return self.try_finish();
         }
         if waited >= linger {
-            self.has_killed_others = true;
+            self.record_leftovers();
             self.processes.kill();
         }
         (waited >= linger + REAP_TIMEOUT).then(|| {
@@ -327,8 +327,20 @@ impl Supervisor {
         })
     }
 
+    fn record_leftovers(&mut self) {
+        let processes = self.processes;
+        self.leftovers
+            .get_or_insert_with(|| processes.describe_leftovers());
+    }
+
     fn has_descendants(&self) -> bool {
         match self.guard {
+            // These are never killed, but get the same time to end before they are reported.
+            _ if self.may_leave == MayLeave::OtherGroups => {
+                self.leftovers.is_none()
+                    && !self.guard_state.is_childless
+                    && self.processes.has_any_in_session()
+            }
             // Unlike a search of all processes, this cannot miss one that is just being started.
             Some(_)
                 if matches!(
@@ -390,12 +402,14 @@ impl Supervisor {
             Stop::NoGuard | Stop::Interrupted(_) => time,
         };
         let deadline = self.deadline.unwrap_or_default().min(latest);
+        if self.ended.is_some() {
+            self.record_leftovers();
+        }
         if time < deadline {
             self.processes.terminate_with(Signal::SIGTERM);
         }
         self.deadline = Some(deadline);
         self.stop.get_or_insert(reason);
-        self.has_killed_others |= self.ended.is_some();
     }
 
     async fn lost_lock_exit(&self, lease: &Lease, options: &Options) -> Exit {

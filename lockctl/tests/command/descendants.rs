@@ -197,3 +197,31 @@ async fn after_sigterm_a_step_in_its_own_session_ends_before_the_release() {
     holder.finish().await;
     assert!(!is_alive(step));
 }
+
+#[test]
+fn a_command_that_does_not_wait_is_reported_despite_quiet_but_a_daemon_is_not() {
+    let site = Site::start(1);
+    for (start, report) in [
+        ("", Some("were killed")),
+        ("timeout 100", Some("outlive the lock")),
+        ("setsid", None),
+    ] {
+        // The script ends once its task has started.
+        let script =
+            format!(r#"{{ {start} sh -c "echo \$\$; exec sleep 100 >&-" 2>&- & }} | head -n 1"#);
+        let (task, message) = site.assert(&format!("$RUN --quiet -- sh -c '{script}'"), 0);
+        let task = task.trim().parse().unwrap();
+        signal(task, Signal::SIGKILL);
+
+        assert_eq!(message.is_empty(), report.is_none(), "{start}: {message}");
+        for part in report.iter().flat_map(|it| {
+            [
+                (*it).to_owned(),
+                format!("(pid {task})"),
+                "`wait`".to_owned(),
+            ]
+        }) {
+            assert!(message.contains(&part), "{message}");
+        }
+    }
+}

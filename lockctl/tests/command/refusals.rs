@@ -88,7 +88,6 @@ fn a_schedule_that_depends_on_the_machines_zone_needs_a_zone() {
         ("Europe/Berlin", "--cron '0 * * * *'", 0),
         ("Europe/Berlin", "--cron '0 3 * * *' --zone UTC", 0),
         ("Europe/Berlin", "--cron 'CRON_TZ=UTC 0 3 * * *'", 0),
-        ("Africa/Abidjan", "--cron '0 3 * * *'", 0),
     ] {
         let line = format!("TZ={zone} $RUN --quiet {flags} -- true");
         let message = assert_status(shell("memory()", &line), status).1;
@@ -143,4 +142,55 @@ async fn check_reports_a_replica_that_evicts() {
 
     replica.pause();
     assert_eq!(check("lockctl check --json"), [""; 0]);
+}
+
+#[test]
+fn check_reports_an_unreadable_policy_until_it_is_accepted() {
+    let options = RedisServer::options().everything_permitted();
+    let server = options.user("app", "pw").start();
+    server.command::<()>(&["ACL", "SETUSER", "app", "-@dangerous"]);
+    let url = format!("redis://app:pw@{}", server.name());
+
+    let report = assert_status(shell(&url, "lockctl check --json"), 1).0;
+    assert!(
+        matches!(&*fixes(&report), [fix] if fix.contains("permit +info")),
+        "{report}"
+    );
+    assert_status(shell(&url, "$RUN -- true"), 69);
+    assert_status(
+        shell(
+            &url,
+            "export LOCK_ACCEPT=eviction; lockctl check && $RUN -- true",
+        ),
+        0,
+    );
+}
+
+#[test]
+fn each_zone_that_a_scheduler_may_use_is_compared() {
+    let run = |machine: &str, variables: &str, status| {
+        let line = format!(
+            "unshare --map-root-user --mount sh -c 'mount -t tmpfs none /etc && ln -s /usr/share/zoneinfo/{machine} /etc/localtime && \
+             {variables} $RUN --quiet --cron \"0 3 * * *\" -- true'"
+        );
+        assert_status(shell("memory()", &line), status).1
+    };
+
+    let message = run("UTC", "CRON_TZ=Europe/London", 64);
+    for part in [
+        "CRON_TZ is Europe/London",
+        "the machine's zone is UTC",
+        "scheduler",
+    ] {
+        assert!(message.contains(part), "{message}");
+    }
+    let message = run("Europe/Berlin", "TZ=UTC", 64);
+    assert!(
+        message.contains("TZ is UTC") && message.contains("Europe/Berlin"),
+        "{message}"
+    );
+    let message = run("Europe/Berlin", "CRON_TZ=Europe/Berlin", 64);
+    assert!(message.ends_with("--zone Europe/Berlin\n"), "{message}");
+    run("UTC", "CRON_TZ=UTC TZ=Africa/Abidjan", 0);
+    run("UTC", "CRON_TZ=", 0);
 }

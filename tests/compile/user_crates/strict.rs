@@ -219,7 +219,7 @@ pub mod leases {
     /// If the lock is not acquired.
     #[distributed_lock(key = "account:{id}", ttl = "8s", lease = lease, fenced = true)]
     pub async fn write(id: u64) -> Result<u64, LockError> {
-        Ok(store(id).await + lease.fence())
+        Ok(store(id).await + lease.fence().unwrap_or(0))
     }
 
     /// Pays once.

@@ -119,12 +119,15 @@ mod keys {
                     assert!(busy.is_busy(), "{redis_key:?}: {busy}");
                     assert_eq!(busy.key(), Some(&*key));
 
-                    let before = lease.fence();
+                    let before = lease.fence().expect("it is fenced");
                     lease.release().await.expect("released");
                     assert!(!server.exists(&redis_key), "{redis_key:?}");
                     let next = request(&rival).wait(DEADLINE).acquire().await;
                     let next = next.unwrap_or_else(|error| panic!("{redis_key:?}: {error}"));
-                    assert!(next.fence() > before, "{redis_key:?}");
+                    assert!(
+                        next.fence().expect("it is fenced") > before,
+                        "{redis_key:?}"
+                    );
                     next.release().await.expect("released");
                     server.flush();
                 }
@@ -437,8 +440,8 @@ mod nodes {
                 .acquire()
                 .await
                 .expect("free");
-            assert!(lease.fence() > before);
-            before = lease.fence();
+            assert!(lease.fence().expect("it is fenced") > before);
+            before = lease.fence().expect("it is fenced");
             let busy = request(other).acquire().await.expect_err("held");
             assert!(busy.is_busy(), "{busy}");
             lease.extend().await.expect("renewed");

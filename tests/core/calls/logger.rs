@@ -44,7 +44,7 @@ impl io::Write for Log {
     }
 }
 
-#[distributed_lock(key = "report", cron = "0 3 * * *", max_hold = "10m")]
+#[distributed_lock(key = "report", cron = "0 3 * * *", max_hold = "10m", name = "report")]
 async fn fails_once() -> anyhow::Result<()> {
     work().await;
     anyhow::ensure!(SUCCESSES.get() > 1, "the first run fails");
@@ -119,7 +119,12 @@ async fn a_key_and_a_message_of_the_database_stay_in_their_line() {
     assert!(text.lines().all(|line| line.len() < 5_000));
 }
 
-#[distributed_lock(key = "tenant:{tenant}", cron = "@daily", max_hold = "10m")]
+#[distributed_lock(
+    key = "tenant:{tenant}",
+    cron = "@daily",
+    max_hold = "10m",
+    name = "tenant"
+)]
 async fn always_fails(tenant: usize) -> anyhow::Result<()> {
     anyhow::bail!("{}", "no connection to the mail server; ".repeat(5))
 }

@@ -12,7 +12,7 @@ use tracing_subscriber::{fmt, registry, reload};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-#[distributed_lock(key = "job", every = "1h", max_hold = "1m")]
+#[distributed_lock(key = "printer", every = "1h", max_hold = "1m")]
 async fn job() -> anyhow::Result<()> {
     anyhow::bail!("out of\npaper")
 }

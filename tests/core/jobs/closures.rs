@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
-#[distributed_lock(key = "failing", ttl = "30s", cron = "@daily", on_busy = error, max_hold = "30d")]
+#[distributed_lock(key = "failing", ttl = "30s", cron = "@daily", on_busy = error, max_hold = "30d", name = "failing")]
 async fn failing() -> anyhow::Result<()> {
     work().await;
     anyhow::bail!("no database")
@@ -134,7 +134,12 @@ async fn the_key_of_an_inner_error_stays_out_of_the_log() {
     }
 }
 
-#[distributed_lock(key = "tenant:{tenant}", cron = "* * * * *", max_hold = "10s")]
+#[distributed_lock(
+    key = "tenant:{tenant}",
+    cron = "* * * * *",
+    max_hold = "10s",
+    name = "tenant"
+)]
 async fn succeeds_for_tenant_20(tenant: u8) -> anyhow::Result<()> {
     anyhow::ensure!(tenant == 20, "this tenant always fails");
     work().await;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::SystemTime;
 use tokio::time::{sleep, timeout};
 
-#[distributed_lock(key = "job", ttl = "30s", cron = schedule, wait = forever, lease = lease, manager = locks, max_hold = "30d")]
+#[distributed_lock(key = "job", ttl = "30s", cron = schedule, wait = forever, lease = lease, manager = locks, max_hold = "30d", name = "job")]
 async fn due(locks: &LockManager, schedule: &str) -> Option<SystemTime> {
     lease.due()
 }
@@ -24,7 +24,7 @@ async fn replicas_agree_on_the_due_time_whatever_fraction_their_clocks_show() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_success_does_not_skip_the_next_night() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = "0 1 * * *", catch_up = "12h", on_busy = error, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "30s", cron = "0 1 * * *", catch_up = "12h", on_busy = error, max_hold = "30d", name = "job")]
     async fn nightly(succeeds: bool) -> anyhow::Result<()> {
         work().await;
         anyhow::ensure!(succeeds, "failed");
@@ -80,7 +80,7 @@ async fn a_call_that_waits_gets_the_due_time_of_its_grant() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_that_finishes_without_its_caller_counts() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = schedule, on_cancel = finish, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "30s", cron = schedule, on_cancel = finish, max_hold = "30d", name = "job")]
     async fn job(schedule: Cron) {
         work().await;
     }

@@ -35,25 +35,25 @@ async fn a_cron_or_tick_job_stays_unfinished_however_it_has_seen_the_shutdown() 
     async fn polls() {
         until_shutdown(lease).await;
     }
-    #[distributed_lock(key = "waits", tick = FIRST, lease = lease, on_cancel = finish)]
+    #[distributed_lock(key = "waits", max_hold = "30d", tick = FIRST, lease = lease, on_cancel = finish)]
     async fn waits() {
         lease.shutting_down().await;
     }
     #[distributed_lock(key = "upper", lease = lease, on_busy = skip)]
-    #[distributed_lock(key = "job below", tick = FIRST)]
+    #[distributed_lock(key = "job below", max_hold = "30d", tick = FIRST)]
     async fn job_below() {
         until_shutdown(lease).await;
     }
-    #[distributed_lock(key = "job above", tick = FIRST)]
+    #[distributed_lock(key = "job above", max_hold = "30d", tick = FIRST)]
     #[distributed_lock(key = "lower", lease = lease, on_busy = skip)]
     async fn job_above() {
         until_shutdown(lease).await;
     }
-    #[distributed_lock(key = "item:{id}", tick = FIRST, lease = lease)]
+    #[distributed_lock(key = "item:{id}", max_hold = "30d", tick = FIRST, lease = lease)]
     async fn item(id: u8) {
         until_shutdown(lease).await;
     }
-    #[distributed_lock(key = "items", tick = FIRST)]
+    #[distributed_lock(key = "items", max_hold = "30d", tick = FIRST)]
     async fn items() {
         tokio::join!(item(1), item(2), item(3));
     }
@@ -83,7 +83,7 @@ async fn a_periodic_job_that_stops_leaves_the_job_around_it_unfinished() {
     async fn step() {
         until_shutdown(lease).await;
     }
-    #[distributed_lock(key = "nightly", tick = FIRST)]
+    #[distributed_lock(key = "nightly", max_hold = "30d", tick = FIRST)]
     async fn nightly() {
         step().await;
     }
@@ -94,7 +94,7 @@ async fn a_periodic_job_that_stops_leaves_the_job_around_it_unfinished() {
 
 #[tokio::test(start_paused = true)]
 async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
-    #[distributed_lock(key = "rows", tick = FIRST, lease = lease, database = db, transaction = tx)]
+    #[distributed_lock(key = "rows", max_hold = "30d", tick = FIRST, lease = lease, database = db, transaction = tx)]
     async fn rows(db: &sqlx::PgPool, stops: Option<&LockManager>) -> Result<(), LockError> {
         sqlx::query("INSERT INTO items VALUES (1)")
             .execute(tx)
@@ -127,17 +127,17 @@ async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_periodic_job_a_plain_function_and_a_job_that_saw_no_shutdown_succeed() {
+async fn a_plain_function_and_a_job_that_saw_no_shutdown_succeed() {
     #[distributed_lock(key = "plain", lease = lease)]
     async fn plain() -> Result<(), LockError> {
         until_shutdown(lease).await;
         Ok(())
     }
-    #[distributed_lock(key = "periodic", every = "1h", lease = lease, max_hold = "30d")]
+    #[distributed_lock(key = "periodic", every = "1h", max_hold = "30d")]
     async fn periodic() {
-        until_shutdown(lease).await;
+        sleep(10 * SECOND).await;
     }
-    #[distributed_lock(key = "finishes", tick = FIRST, lease = lease)]
+    #[distributed_lock(key = "finishes", max_hold = "30d", tick = FIRST, lease = lease)]
     async fn finishes() -> Result<(), LockError> {
         assert!(!lease.is_shutting_down());
         sleep(10 * SECOND).await;
@@ -148,4 +148,84 @@ async fn a_periodic_job_a_plain_function_and_a_job_that_saw_no_shutdown_succeed(
     with_shutdown(periodic()).await;
     with_shutdown(finishes()).await.unwrap();
     assert!(is_done("periodic").await && is_done("finishes").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_replica_continues_a_periodic_job_at_once() {
+    thread_local!(static ITEMS: std::cell::Cell<u8> = const { std::cell::Cell::new(0) });
+
+    #[distributed_lock(key = "backlog", every = "24h", lease = lease, max_hold = "1h")]
+    async fn backlog() {
+        while ITEMS.get() < 100 && !lease.is_shutting_down() {
+            sleep(SECOND).await;
+            ITEMS.set(ITEMS.get() + 1);
+        }
+    }
+
+    logs::capture();
+    let first = pod();
+    tokio::spawn(first.repeat(backlog));
+    sleep(SECOND).await;
+    tokio::spawn(pod().repeat(backlog));
+    sleep(20 * SECOND).await;
+    first.shutdown(MINUTE).await;
+
+    sleep(2 * MINUTE).await;
+    assert_eq!(ITEMS.get(), 100);
+    assert_eq!(logged("job stopped for a shutdown, so another").len(), 1);
+    assert_eq!(logged("ERROR"), [""; 0]);
+}
+
+#[tokio::test]
+async fn the_transaction_of_a_periodic_job_that_stops_still_commits() {
+    #[distributed_lock(key = "progress", every = "24h", max_hold = "1h", lease = lease, database = db, transaction = tx)]
+    async fn progress(db: &sqlx::SqlitePool, locks: &LockManager) -> anyhow::Result<()> {
+        sqlx::query("CREATE TABLE done (item)").execute(tx).await?;
+        tokio::select!(() = lease.shutting_down() => {}, _ = locks.shutdown(MINUTE) => {});
+        Ok(())
+    }
+
+    let options = sqlx::sqlite::SqlitePoolOptions::new().max_connections(1);
+    let db = options.connect("sqlite::memory:").await.unwrap();
+    lock_runtime::transaction::create_table(&db).await.unwrap();
+    let locks = pod();
+    locks.scope(progress(&db, &locks)).await.unwrap();
+
+    sqlx::query("SELECT * FROM done")
+        .execute(&db)
+        .await
+        .unwrap();
+    assert!(!is_done("progress").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_without_a_result_logs_that_a_shutdown_has_refused_it_outside_repeat() {
+    #[distributed_lock(key = "spawned", every = "1h", max_hold = "1h")]
+    async fn spawned() {}
+    #[distributed_lock(key = "repeated", every = "1s", max_hold = "1h")]
+    async fn repeated() {}
+    #[distributed_lock(key = "returned", every = "1h", max_hold = "1h")]
+    async fn returned() -> Result<(), LockError> {
+        Ok(())
+    }
+    #[distributed_lock(key = "no job", on_busy = skip)]
+    async fn no_job() {}
+
+    logs::capture();
+    let locks = pod();
+    let repeat = tokio::spawn(locks.repeat(|| async {
+        sleep(5 * SECOND).await;
+        repeated().await;
+    }));
+    sleep(SECOND).await;
+    locks.shutdown(MINUTE).await;
+    repeat.await.unwrap().unwrap();
+    locks.scope(returned()).await.unwrap_err();
+    locks.scope(no_job()).await;
+    assert_eq!(logged("ERROR"), [""; 0]);
+
+    locks.scope(spawned()).await;
+    assert!(
+        matches!(&*logged("ERROR"), [line] if line.contains("early_stop") && line.contains("spawned"))
+    );
 }

@@ -31,7 +31,7 @@ impl Runs {
     }
 }
 
-#[distributed_lock(key = "report", ttl = "30s", every = "5m", manager = locks, max_hold = "30d")]
+#[distributed_lock(key = "report", ttl = "30s", every = "5m", manager = locks, max_hold = "30d", name = "report")]
 async fn report(locks: &LockManager, started: Instant, runs: &Runs) {
     runs.add(started);
     sleep(Duration::from_millis(fastrand::u64(..20_000))).await;

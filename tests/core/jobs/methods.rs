@@ -16,7 +16,13 @@ struct Billing {
 }
 
 impl Billing {
-    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *", max_hold = "30d")]
+    #[distributed_lock(
+        key = "invoices",
+        ttl = "30s",
+        cron = "0 3 * * *",
+        max_hold = "30d",
+        name = "invoices"
+    )]
     async fn send_invoices(&self) -> Result<(), LockError> {
         self.count().await;
         Ok(())
@@ -103,7 +109,13 @@ trait Invoices {
 
 #[async_trait::async_trait]
 impl Invoices for Billing {
-    #[distributed_lock(key = "invoices", ttl = "30s", cron = "0 3 * * *", max_hold = "30d")]
+    #[distributed_lock(
+        key = "invoices",
+        ttl = "30s",
+        cron = "0 3 * * *",
+        max_hold = "30d",
+        name = "invoices"
+    )]
     async fn send(&self) -> Result<(), LockError> {
         self.count().await;
         Ok(())

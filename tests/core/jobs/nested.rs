@@ -9,29 +9,35 @@ use tokio::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
 const FIRST: u32 = 1;
+const INNER: &str = "inner";
 
-#[distributed_lock(key = "inner", ttl = "30s", tick = FIRST)]
+#[distributed_lock(key = INNER, ttl = "30s", max_hold = "30d", tick = FIRST)]
 async fn with_tick() {
     work().await;
 }
 
-#[distributed_lock(key = "inner", ttl = "30s", every = "24h", on_cancel = finish, max_hold = "30d")]
+#[distributed_lock(key = INNER, ttl = "30s", every = "24h", on_cancel = finish, max_hold = "30d")]
 async fn with_every() {
     work().await;
 }
 
-#[distributed_lock(key = "inner", ttl = "30s", cron = "@daily", max_hold = "30d")]
+#[distributed_lock(
+    key = INNER,
+    ttl = "30s",
+    cron = "@daily",
+    max_hold = "30d"
+)]
 async fn with_cron() {
     work().await;
 }
 
-#[distributed_lock(key = "tenant", ttl = "30s", tick = FIRST)]
+#[distributed_lock(key = "tenant", ttl = "30s", max_hold = "30d", tick = FIRST)]
 #[distributed_lock(key = "inner", ttl = "30s", on_busy = skip)]
 async fn with_second_attribute() {
     work().await;
 }
 
-#[distributed_lock(key = "tenant:{tenant}", ttl = "30s", tick = FIRST)]
+#[distributed_lock(key = "tenant:{tenant}", ttl = "30s", max_hold = "30d", tick = FIRST, name = "tenant")]
 #[distributed_lock(key = "ledger", ttl = "30s", on_busy = skip)]
 async fn bill(tenant: u32) {}
 
@@ -87,7 +93,7 @@ async fn outer(kind: &'static str) {
     inner(kind).await;
 }
 
-#[distributed_lock(key = "outermost", ttl = "30s", tick = FIRST, on_cancel = finish)]
+#[distributed_lock(key = "outermost", ttl = "30s", max_hold = "30d", tick = FIRST, on_cancel = finish)]
 async fn outermost(kind: &'static str) {
     outer(kind).await;
 }
@@ -237,11 +243,11 @@ async fn one_busy_job_counts_among_very_many_concurrent_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_success_for_one_tick_does_not_make_up_for_another_that_stayed_busy() {
-    #[distributed_lock(key = "inner", ttl = "3s", tick = number)]
+    #[distributed_lock(key = INNER, ttl = "3s", max_hold = "30d", tick = number)]
     async fn inner(number: u32) {
         work().await;
     }
-    #[distributed_lock(key = "night", ttl = "3s", tick = FIRST)]
+    #[distributed_lock(key = "night", ttl = "3s", max_hold = "30d", tick = FIRST)]
     async fn night(rival: Option<lock_runtime::Lease>) {
         inner(10).await;
         drop(rival);

@@ -101,7 +101,13 @@ async fn a_new_pod_logs_the_next_due_time_and_the_missed_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn attempts_count_for_each_job_of_a_closure() {
-    #[distributed_lock(key = "failing", ttl = "30s", cron = "@daily", max_hold = "30d")]
+    #[distributed_lock(
+        key = "failing",
+        ttl = "30s",
+        cron = "@daily",
+        max_hold = "30d",
+        name = "failing"
+    )]
     async fn failing() -> anyhow::Result<()> {
         work().await;
         anyhow::bail!("no database")
@@ -158,7 +164,7 @@ async fn a_clock_that_is_ahead_of_the_nodes_does_not_end_it() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_settings_end_it() {
-    #[distributed_lock(key = "job", ttl = "30s", every = Duration::ZERO, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "30s", every = Duration::ZERO, max_hold = "30d", name = "job")]
     async fn hides_its_error() {}
     assert!(matches!(
         pod().repeat(hides_its_error).await,

@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 const NIGHT: u32 = 1;
 const SECOND: Duration = Duration::from_secs(1);
 
-#[distributed_lock(key = "{key}", ttl = "30s", tick = NIGHT)]
+#[distributed_lock(key = "{key}", ttl = "30s", max_hold = "30d", tick = NIGHT)]
 async fn job(key: &str, body: impl Future<Output = io::Result<()>>) -> io::Result<()> {
     body.await
 }
 
-#[distributed_lock(key = "{key}", ttl = "30s", tick = tick)]
+#[distributed_lock(key = "{key}", ttl = "30s", max_hold = "30d", tick = tick)]
 async fn bill(key: &str, tick: u32) -> Result<(), LockError> {
     sleep(SECOND).await;
     Ok(())
@@ -27,13 +27,13 @@ async fn with_every() {}
 async fn with_cron() {}
 
 #[distributed_lock(key = "ledger", ttl = "30s", on_busy = skip)]
-#[distributed_lock(key = "below", ttl = "30s", tick = NIGHT)]
+#[distributed_lock(key = "below", ttl = "30s", max_hold = "30d", tick = NIGHT)]
 async fn below_a_lock() {}
 
-#[distributed_lock(key = "deep", ttl = "30s", tick = NIGHT)]
+#[distributed_lock(key = "deep", ttl = "30s", max_hold = "30d", tick = NIGHT)]
 async fn two_levels_down() {}
 
-#[distributed_lock(key = "concurrent", ttl = "30s", tick = NIGHT)]
+#[distributed_lock(key = "concurrent", ttl = "30s", max_hold = "30d", tick = NIGHT)]
 async fn concurrent() {
     sleep(SECOND).await;
 }

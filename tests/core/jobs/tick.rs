@@ -52,7 +52,7 @@ struct Job {
 }
 
 impl Job {
-    #[distributed_lock(key = "job", ttl = "30s", tick = due, wait = forever, manager = self.locks)]
+    #[distributed_lock(key = "job", ttl = "30s", max_hold = "30d", tick = due, wait = forever, manager = self.locks, name = "job")]
     async fn run(&self, due: SystemTime) -> Result<(), LockError> {
         self.runs.fetch_add(1, Ordering::Relaxed);
         sleep(HOUR).await;

@@ -146,7 +146,7 @@ async fn tokens_grow_while_the_wall_clock_of_a_process_changes() {
 async fn acquire_token(locks: &LockManager, key: &str) -> u64 {
     let request = locks.lock(key).ttl(TTL).wait(DEADLINE).fenced(true);
     let lease = request.acquire().await.expect("acquire failed");
-    let token = lease.fence();
+    let token = lease.fence().expect("it is fenced");
     lease.release().await.expect("release failed");
     token
 }

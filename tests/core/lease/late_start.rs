@@ -93,7 +93,7 @@ async fn a_stacked_lock_that_would_continue_must_last_until_the_body_starts() {
 #[tokio::test(start_paused = true)]
 async fn a_job_whose_lock_ends_before_its_body_starts_is_not_done() {
     #[distributed_lock(key = "upper", wait = "1m", on_busy = skip)]
-    #[distributed_lock(key = "job", every = "1h", ttl = "10s", extend = false, on_lost = continue)]
+    #[distributed_lock(key = "job", every = "1h", ttl = "10s", extend = false, on_lost = continue, name = "job")]
     async fn job() -> Option<&'static str> {
         Some("ran")
     }

@@ -1,6 +1,7 @@
 //! `on_cancel = finish` and `remember`: a payment survives a hang-up, and a retry gets the first answer.
 
 mod commands;
+mod earlier_marker;
 mod finish;
 mod no_return;
 mod past_no_return;

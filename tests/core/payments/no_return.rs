@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 const MARK: &str = "{k}:lock-doubt";
 
-#[distributed_lock(key = "k", ttl = "30s", wait = "15s", remember = "1h", request = (), lease = lease, on_replay = |n| n + 100)]
+#[distributed_lock(key = "k", ttl = "30s", wait = "15s", remember = "1h", request = (), lease = lease, on_replay = |n| n + 100, name = "k")]
 async fn pay(charges: Arc<AtomicUsize>, can_book: bool) -> io::Result<usize> {
     lease.point_of_no_return().await?;
     lease.point_of_no_return().await?;

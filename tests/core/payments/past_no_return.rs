@@ -17,12 +17,12 @@ async fn charge_and_book(lease: &Lease, is_booked: &AtomicBool) -> Result<u32, L
 }
 
 #[distributed_lock(key = "account", ttl = "8s", extend = false)]
-#[distributed_lock(key = "pay", ttl = "8s", extend = false, remember = "1h", request = (), lease = lease)]
+#[distributed_lock(key = "pay", ttl = "8s", extend = false, remember = "1h", request = (), lease = lease, name = "pay")]
 async fn plain_above(is_booked: Arc<AtomicBool>) -> Result<u32, LockError> {
     charge_and_book(lease, &is_booked).await
 }
 
-#[distributed_lock(key = "pay", ttl = "8s", extend = false, remember = "1h", request = (), lease = lease)]
+#[distributed_lock(key = "pay", ttl = "8s", extend = false, remember = "1h", request = (), lease = lease, name = "pay")]
 #[distributed_lock(key = "account", ttl = "8s", extend = false)]
 #[distributed_lock(key = "provider", ttl = "8s", extend = false, permits = 2, on_cancel = finish)]
 async fn plain_below(is_booked: Arc<AtomicBool>) -> Result<u32, LockError> {
@@ -56,7 +56,7 @@ async fn another_enclosing_body_stops_and_the_payment_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_lock_from_after_the_point_stops_its_function() {
-    #[distributed_lock(key = "pay", ttl = "8s", remember = "1h", request = (), lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "8s", remember = "1h", request = (), lease = lease, name = "pay")]
     async fn pay() -> Result<(bool, bool), LockError> {
         let (before, passed) = tokio::join!(inner(), async {
             sleep(CHARGE / 20).await;
@@ -72,7 +72,7 @@ async fn only_a_lock_from_after_the_point_stops_its_function() {
 /// Another macro can run code after the upper attribute has returned, so the lower lock must still stop the function.
 #[tokio::test(start_paused = true)]
 async fn a_lock_behind_another_macro_stops_the_function_after_its_point() {
-    #[distributed_lock(key = "pay", remember = "1h", request = (), lease = lease)]
+    #[distributed_lock(key = "pay", remember = "1h", request = (), lease = lease, name = "pay")]
     #[tracing::instrument]
     #[distributed_lock(key = "account", ttl = "8s", extend = false)]
     async fn pay() -> Result<(), LockError> {

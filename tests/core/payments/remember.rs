@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use tokio::time::{sleep, timeout};
 
 /// Returns the number of the charge.
-#[distributed_lock(key = "pay", ttl = "8s", wait = "1m", remember = "1d", request = &cents)]
+#[distributed_lock(key = "pay", ttl = "8s", wait = "1m", remember = "1d", request = &cents, name = "pay")]
 async fn pay(charges: Arc<AtomicU64>, Json(cents): Json<u64>) -> Result<Json<u64>, StatusCode> {
     let number = charges.fetch_add(1, SeqCst) + 1;
     sleep(20 * SECOND).await;

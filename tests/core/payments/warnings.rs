@@ -30,41 +30,12 @@ where
 }
 
 #[tokio::test]
-async fn functions_with_the_same_template_are_named_once() {
-    #[distributed_lock(key = "order:{id}", ttl = "1m", remember = "1h", request = ())]
-    async fn charge(id: u64) -> Result<u64, LockError> {
-        Ok(id)
-    }
-    #[distributed_lock(key = "order:{order}", ttl = "1m", remember = "1h", request = ())]
-    async fn refund(order: u64) -> Result<u64, LockError> {
-        Ok(order)
-    }
-    logs::capture();
-    let locks = LockManager::in_memory();
-    for id in [1, 1, 2] {
-        locks.scope(charge(id)).await.unwrap();
-    }
-    assert!(logged("share a key").is_empty());
-    // Another replica may have charged these orders.
-    for id in [3, 4] {
-        locks.scope(refund(id)).await.unwrap();
-    }
-    let [line] = &logged("share a key")[..] else {
-        panic!("{}", logs::captured())
-    };
-    assert!(
-        line.contains("::charge") && line.contains("::refund") && line.contains("same `name`"),
-        "{line}"
-    );
-}
-
-#[tokio::test]
 async fn functions_with_the_same_name_share_their_result_without_a_warning() {
-    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h", request = ())]
+    #[distributed_lock(key = "book:{id}", name = "book", remember = "1h", request = ())]
     async fn webhook(id: u64) -> Result<String, LockError> {
         Ok("booked by the webhook".into())
     }
-    #[distributed_lock(key = "pay:{id}", name = "book", remember = "1h", request = ())]
+    #[distributed_lock(key = "book:{id}", name = "book", remember = "1h", request = ())]
     async fn return_page(id: u64) -> Result<String, LockError> {
         Ok("booked by the page".into())
     }
@@ -196,9 +167,10 @@ async fn a_failure_after_a_hang_up_is_logged_with_its_error_and_span() {
     #[derive(Debug)]
     struct OnlyDebug;
     struct Silent;
+    const KEY: &str = "pay:secret";
     macro_rules! check {
         ($error:ty, $value:expr, $text:literal, $($argument:tt)*) => {{
-            #[distributed_lock(key = "pay:secret", ttl = "1m", name = $text, on_error = |_| Ok(()), $($argument)*)]
+            #[distributed_lock(key = KEY, ttl = "1m", name = $text, on_error = |_| Ok(()), $($argument)*)]
             async fn pay() -> Result<(), $error> {
                 sleep(TTL).await;
                 Err($value)
@@ -287,7 +259,7 @@ async fn a_result_whose_serialization_panics_still_counts_as_a_success() {
         }
     }
 
-    #[distributed_lock(key = "pay", remember = "1h", request = (), wait = "1s")]
+    #[distributed_lock(key = "panics", remember = "1h", request = (), wait = "1s")]
     async fn pay() -> Result<Receipt, LockError> {
         Ok(Receipt)
     }

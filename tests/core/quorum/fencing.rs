@@ -27,7 +27,7 @@ impl Clock {
 async fn fence(locks: &LockManager, key: &str) -> u64 {
     let request = locks.lock(key).ttl(TTL).fenced(true).wait(DEADLINE);
     let lease = request.acquire().await.expect("free");
-    let fence = lease.fence();
+    let fence = lease.fence().expect("it is fenced");
     lease.release().await.expect("released");
     fence
 }
@@ -159,7 +159,7 @@ async fn tokens_grow_even_if_a_lease_expires_and_a_minority_loses_its_data() {
     };
     let expired = request(&locks, 300).extend(false).acquire().await;
     let expired = expired.expect("free");
-    let mut last = expired.fence();
+    let mut last = expired.fence().expect("it is fenced");
     eventually(DEADLINE, "the lease has expired", || expired.is_lost()).await;
     for restarted in [&fleet.servers()[..2], &fleet.servers()[3..]] {
         for server in restarted {
@@ -172,7 +172,7 @@ async fn tokens_grow_even_if_a_lease_expires_and_a_minority_loses_its_data() {
         let locks = behind.manager(builder());
         let lease = request(&locks, 2_000).acquire().await;
         let lease = lease.expect("three of five nodes vote");
-        let next = lease.fence();
+        let next = lease.fence().expect("it is fenced");
         assert!(next > last, "{next} after {last}");
         lease.release().await.expect("released");
         // The restarted nodes get the token from the first holder for which they vote again.
@@ -180,7 +180,7 @@ async fn tokens_grow_even_if_a_lease_expires_and_a_minority_loses_its_data() {
             let lease = request(&locks, 2_000).acquire().await;
             let lease = lease.expect("three of five nodes vote");
             let nodes = fleet.nodes_with("{k}:fence");
-            let fence = lease.fence();
+            let fence = lease.fence().expect("it is fenced");
             lease.release().await.expect("released");
             if nodes == 5 {
                 Ok(fence)
@@ -209,8 +209,8 @@ async fn embedded_nodes_issue_tokens_and_several_keys_share_one() {
         .acquire()
         .await
         .expect("free");
-    assert!(both.fence() > first);
-    let shared = both.fence();
+    assert!(both.fence().expect("it is fenced") > first);
+    let shared = both.fence().expect("it is fenced");
     both.release().await.expect("released");
     for key in ["a", "b"] {
         let unrelated = Clock::default().manager(LockManager::builder().node(memory()));
@@ -222,7 +222,7 @@ async fn embedded_nodes_issue_tokens_and_several_keys_share_one() {
     }
     // Without `fenced`, the token is 0, which every store rejects.
     let lease = ours.lock("c").ttl(TTL).acquire().await.expect("free");
-    assert_eq!(lease.fence(), 0);
+    assert_eq!(lease.fence(), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -249,8 +249,8 @@ async fn write(
     fence: &mut u64,
 ) -> Result<bool, lock_runtime::LockError> {
     // UPDATE orders SET …, fence = $1 WHERE id = $2 AND fence < $1
-    let accepted = *fence < lease.fence();
-    *fence = lease.fence();
+    let accepted = *fence < lease.fence().expect("it is fenced");
+    *fence = lease.fence().expect("it is fenced");
     Ok(accepted)
 }
 
@@ -285,7 +285,7 @@ async fn background_work_follows_the_users_clock_without_calling_it() {
     // A token from the system clock would have raised all later ones.
     let request = locks.lock("k").ttl(TTL).fenced(true);
     let lease = request.acquire().await.unwrap();
-    let token = Duration::from_micros(lease.fence());
+    let token = Duration::from_micros(lease.fence().expect("it is fenced"));
     assert!(
         token.abs_diff(start) < Duration::from_secs(3600),
         "{token:?}"

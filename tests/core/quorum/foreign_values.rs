@@ -66,10 +66,10 @@ async fn a_huge_fencing_token_stays_with_its_key() {
             &["SET", &format!("{{{token}}}:fence"), &token.to_string()],
         );
         match fenced(&token.to_string()).await {
-            Ok(lease) => assert!(lease.fence() > token),
+            Ok(lease) => assert!(lease.fence().expect("it is fenced") > token),
             Err(error) => assert!(error.to_string().contains("largest possible"), "{error}"),
         }
-        let fence = fenced("other").await.unwrap().fence();
+        let fence = fenced("other").await.unwrap().fence().unwrap();
         assert!(UNIX_EPOCH + Duration::from_micros(fence) < SystemTime::now() + TTL);
     }
 }

@@ -269,7 +269,11 @@ fn manager_with_permissions(fleet: &Fleet, permissions: &[&str]) -> LockManager 
         format!("redis://locks:p%3Aw%40d@{}", server.name())
     });
     let builder = nodes.fold(patient_builder(), LockManagerBuilder::node);
-    builder.prefix("shop:").accept("restarts").build().unwrap()
+    builder
+        .prefix("shop:")
+        .accept("eviction,restarts")
+        .build()
+        .unwrap()
 }
 
 /// Acquires a lock, tries to acquire it again, and releases it. Returns the commands that the nodes received.

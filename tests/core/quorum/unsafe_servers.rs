@@ -21,7 +21,7 @@ async fn connect(url: String) -> LockManager {
 /// Returns the error of a call, once it shows a refusal.
 async fn refusal(locks: &LockManager) -> String {
     let error = || async { locks.lock("k").acquire().await.unwrap_err().to_string() };
-    let is_refused = || async { error().await.contains("or accept that with") };
+    let is_refused = || async { error().await.contains("accept that with") };
     lock_tests::eventually_async(DEADLINE, "a server is refused", is_refused).await;
     assert!(!locks.ready().await);
     error().await
@@ -72,8 +72,8 @@ async fn an_evicting_server_is_refused_until_it_is_repaired_or_accepted() {
 
 #[tokio::test]
 async fn a_server_without_a_limit_or_an_evicting_policy_is_used() {
-    let cache = server("64mb", "allkeys-lru");
-    let gateway = Gateway::hiding(&cache, &["maxmemory_policy"]);
+    let unlimited = server("0", "allkeys-lru");
+    let gateway = Gateway::hiding(&unlimited, &["maxmemory_policy"]);
     connect(gateway.url()).await;
     for safe in [server("0", "allkeys-lru"), server("64mb", "noeviction")] {
         connect(safe.url()).await;
@@ -105,7 +105,7 @@ async fn a_process_keeps_a_server_that_becomes_unsafe_and_logs_it_once() {
 }
 
 #[tokio::test]
-async fn only_one_of_several_servers_needs_info() {
+async fn only_one_of_several_servers_must_show_its_restarts() {
     let fleet = Fleet::of([(); 3].map(|()| {
         RedisServer::options()
             .everything_permitted()
@@ -116,14 +116,16 @@ async fn only_one_of_several_servers_needs_info() {
         server.command::<()>(&["ACL", "SETUSER", "app", "-info"]);
     }
     let urls: Vec<_> = fleet.servers().iter().map(url).collect();
-    let locks = patient_builder().nodes(&urls.join(",")).build().unwrap();
+    let builder = patient_builder().nodes(&urls.join(","));
+    let locks = builder.accept("eviction").build().unwrap();
     assert!(
         refusal(&locks)
             .await
-            .contains(r#"+info, or accept that with `.accept("restarts")`"#)
+            .contains(r#"+info, or accept that with `.accept("eviction,restarts")`"#)
     );
     serve(&locks).await.unwrap_err();
-    connect(urls[0].clone()).await;
+    let alone = patient_builder().node(&*urls[0]).accept("eviction");
+    cycle(&alone.build().unwrap(), "k", DEADLINE).await;
 }
 
 #[tokio::test]
@@ -170,7 +172,8 @@ async fn a_restart_is_detected_if_the_server_rejects_info_memory() {
         let mut urls = fleet.urls();
         urls[0] = gateway.url();
         fleet.servers()[1].kill();
-        let locks = patient_builder().nodes(&urls.join(",")).build().unwrap();
+        let builder = patient_builder().nodes(&urls.join(","));
+        let locks = builder.accept("eviction").build().unwrap();
         let name = gateway.url().replace("redis://", "");
         lock_tests::eventually_async(DEADLINE, "the restarted server abstains", || async {
             let error = locks.lock("k").acquire().await.unwrap_err();
@@ -211,5 +214,30 @@ async fn a_manager_that_reads_no_variables_names_the_methods_of_its_builder() {
     let locks = patient_builder().node(server.url()).build().unwrap();
     for message in [no_prefix, unknown_word, refusal(&locks).await] {
         assert!(!message.contains("LOCK_"), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_whose_policy_cannot_be_read_is_refused() {
+    let cache = server("64mb", "allkeys-lru");
+    let gateway = Gateway::hiding(&cache, &["maxmemory_policy"]);
+    let options = RedisServer::options().everything_permitted();
+    let restricted = options.user("app", "pw").start();
+    restricted.command::<()>(&["ACL", "SETUSER", "app", "-@dangerous"]);
+
+    for url in [
+        gateway.url(),
+        format!("redis://app:pw@{}", restricted.name()),
+    ] {
+        let locks = patient_builder().node(url).build().unwrap();
+        let message = refusal(&locks).await;
+        for part in [
+            "policy cannot be read",
+            "permit +info",
+            "confirm",
+            r#"("eviction")"#,
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
     }
 }

@@ -11,6 +11,8 @@ fn logged(text: &str) -> Vec<String> {
     lines.map(String::from).collect()
 }
 
+const KEY: &str = "k";
+
 /// Calls the function while its lock is held. Returns whether it has warned.
 async fn warns_when_busy<T>(call: impl Future<Output = T>) -> bool {
     let count = || logged("WARN message=on_busy returned Ok").len();
@@ -23,11 +25,11 @@ async fn warns_when_busy<T>(call: impl Future<Output = T>) -> bool {
 
 #[tokio::test]
 async fn a_busy_payment_that_returns_ok_warns() {
-    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = skip)]
+    #[distributed_lock(key = KEY, remember = "1h", request = (), database = db, transaction = _tx, on_busy = skip)]
     async fn skips(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = Ok(0))]
+    #[distributed_lock(key = KEY, remember = "1h", request = (), database = db, transaction = _tx, on_busy = Ok(0))]
     async fn returns_zero(db: SqlitePool) -> Result<u32, Error> {
         Ok(1)
     }
@@ -45,7 +47,7 @@ async fn a_busy_payment_that_returns_ok_warns() {
 
 #[tokio::test]
 async fn other_busy_calls_do_not_warn() {
-    #[distributed_lock(key = "k", remember = "1h", request = (), database = db, transaction = _tx, on_busy = |busy| Err(busy.into()))]
+    #[distributed_lock(key = KEY, remember = "1h", request = (), database = db, transaction = _tx, on_busy = |busy| Err(busy.into()))]
     async fn fails(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
@@ -53,7 +55,7 @@ async fn other_busy_calls_do_not_warn() {
     async fn refreshes(db: SqlitePool) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "k", remember = "1h", request = (), on_busy = skip)]
+    #[distributed_lock(key = KEY, remember = "1h", request = (), on_busy = skip)]
     async fn caches() -> Result<(), Error> {
         Ok(())
     }
@@ -70,7 +72,7 @@ async fn a_transaction_inside_a_job_gets_advice_and_one_inside_remember_a_warnin
     async fn item(db: &SqlitePool, id: u32) -> Result<(), Error> {
         Ok(())
     }
-    #[distributed_lock(key = "job", every = "1h", max_hold = "30d")]
+    #[distributed_lock(key = "job", every = "1h", max_hold = "30d", name = "job")]
     async fn job(db: &SqlitePool) -> Result<(), Error> {
         item(db, 1).await?;
         item(db, 2).await

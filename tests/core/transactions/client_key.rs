@@ -14,18 +14,18 @@ fn new_receipt() -> String {
     fastrand::u128(..).to_string()
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &(&id, cents))]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &(&id, cents), name = "pay")]
 async fn in_redis(id: IdempotencyKey, Path(cents): Path<u32>) -> Result<String, LockError> {
     Ok(new_receipt())
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &(&id, cents))]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &(&id, cents), name = "pay")]
 async fn with_string(id: String, cents: u32) -> Result<String, LockError> {
     Ok(new_receipt())
 }
 
 #[distributed_lock(key = "account:7", idempotency_key = "debit:{id}", remember = "1h",
-    request = &(&id, cents), database = db, transaction = _tx)]
+    request = &(&id, cents), database = db, transaction = _tx, name = "debit")]
 async fn in_postgres(
     State(db): State<PgPool>,
     id: IdempotencyKey,

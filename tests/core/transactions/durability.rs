@@ -3,12 +3,12 @@
 use super::*;
 use lock_runtime::distributed_lock;
 
-#[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", request = (), database = db, transaction = tx)]
+#[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
 async fn pay(db: PgPool) -> Result<(), Error> {
     book(tx, "account", "").await.map(drop)
 }
 
-#[distributed_lock(key = "job", ttl = "30s", wait = "1m", tick = HOUR.as_secs(), database = db, transaction = tx)]
+#[distributed_lock(key = "job", ttl = "30s", wait = "1m", max_hold = "30d", tick = HOUR.as_secs(), database = db, transaction = tx, name = "job")]
 async fn job(db: PgPool) -> Result<(), Error> {
     book(tx, "account", "").await.map(drop)
 }
@@ -49,7 +49,7 @@ async fn the_retry_of_a_payment_waits_for_the_standby() {
 
 #[tokio::test]
 async fn the_retry_of_a_payment_without_redis_waits_for_the_standby() {
-    #[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", request = (), database = db, transaction = tx, redis = optional)]
+    #[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", request = (), database = db, transaction = tx, redis = optional, name = "pay")]
     async fn pay(db: PgPool) -> Result<(), Error> {
         book(tx, "account", "").await.map(drop)
     }

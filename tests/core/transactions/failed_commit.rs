@@ -6,7 +6,7 @@ use lock_tests::DEADLINE;
 
 #[tokio::test]
 async fn a_retry_after_a_failed_commit_does_not_pass_the_point_of_no_return() {
-    #[distributed_lock(key = "pay", remember = "1h", request = (), lease = lease, database = db, transaction = tx)]
+    #[distributed_lock(key = "pay", remember = "1h", request = (), lease = lease, database = db, transaction = tx, name = "pay")]
     async fn charge(db: PgPool) -> Result<i64, Error> {
         lease.point_of_no_return().await?;
         book(tx, "account", "").await
@@ -80,7 +80,7 @@ async fn an_enclosing_lock_that_ends_in_the_bodys_last_poll_prevents_the_commit(
 
 #[tokio::test]
 async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
-    #[distributed_lock(key = "k", ttl = "30s", remember = "1h", request = (), database = &db, transaction = tx)]
+    #[distributed_lock(key = "k", ttl = "30s", remember = "1h", request = (), database = &db, transaction = tx, name = "k")]
     async fn pay(db: PgPool, bytes: Option<usize>) -> Result<String, Error> {
         book(tx, "account", "").await?;
         let mut savepoint = sqlx::Connection::begin(&mut *tx).await?;
@@ -102,7 +102,7 @@ async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
 
 #[tokio::test]
 async fn an_early_commit_leaves_a_marker_even_if_the_records_statement_is_rejected() {
-    #[distributed_lock(key = "pay:{id}", remember = "1h", request = (), database = db, transaction = tx)]
+    #[distributed_lock(key = "pay:{id}", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
     async fn pay(db: PgPool, id: u32) -> Result<(), Error> {
         book(tx, "account", "").await?;
         sqlx::query("COMMIT").execute(tx).await?;

@@ -5,24 +5,24 @@ use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::{Fleet, Mode, logs};
 use sqlx::SqlitePool;
 
-#[distributed_lock(key = "pay:{id}", remember = "1h", request = id)]
+#[distributed_lock(key = "pay:{id}", remember = "1h", request = id, name = "pay")]
 async fn old_pay(id: u8) -> Result<String, LockError> {
     Ok("old_pay".into())
 }
 
-#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = id)]
+#[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = id, name = "pay")]
 async fn new_pay(id: u8) -> Result<String, LockError> {
     Ok("new_pay".into())
 }
 
 #[distributed_lock(keys = ["debit:{id}", "account:7"],
-    remember = "1h", request = id, database = db, transaction = _tx)]
+    remember = "1h", request = id, database = db, transaction = _tx, name = "debit")]
 async fn old_debit(db: SqlitePool, id: u8) -> Result<String, LockError> {
     Ok("old_debit".into())
 }
 
 #[distributed_lock(key = "account:7", idempotency_key = "debit:{id}",
-    remember = "1h", request = id, database = db, transaction = _tx)]
+    remember = "1h", request = id, database = db, transaction = _tx, name = "debit")]
 async fn new_debit(db: SqlitePool, id: u8) -> Result<String, LockError> {
     Ok("new_debit".into())
 }

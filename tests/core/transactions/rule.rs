@@ -170,7 +170,7 @@ async fn a_leader_commits_nothing_after_the_claim_of_the_next_one() {
     assert_eq!(postgres.query("SELECT payment FROM ledger"), "second");
 }
 
-#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "1m", remember = "1h", request = &cents, database = db, transaction = tx, on_replay = |(rows, _)| (rows, true))]
+#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "1m", remember = "1h", request = &cents, database = db, transaction = tx, on_replay = |(rows, _)| (rows, true), name = "pay")]
 async fn pay(db: PgPool, key: u32, cents: u32) -> Result<(i64, bool), Error> {
     Ok((book(tx, "account", &key.to_string()).await?, false))
 }
@@ -233,7 +233,7 @@ async fn a_result_that_redis_has_is_still_returned() {
 
 #[tokio::test]
 async fn a_tick_commits_once_even_if_redis_has_no_record() {
-    #[distributed_lock(key = "job", ttl = "30s", tick = tick, database = db, transaction = tx, isolation = serializable)]
+    #[distributed_lock(key = "job", ttl = "30s", max_hold = "30d", tick = tick, database = db, transaction = tx, isolation = serializable, name = "job")]
     async fn job(db: &PgPool, tick: u32) -> Result<(), Error> {
         let level: String = sqlx::query_scalar("SHOW transaction_isolation")
             .fetch_one(&mut *tx)
@@ -270,7 +270,7 @@ async fn callers_delete_expired_rows() {
 
 #[tokio::test]
 async fn a_due_time_commits_once_under_repeat() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", database = db, transaction = tx, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", database = db, transaction = tx, max_hold = "30d", name = "job")]
     async fn job(db: PgPool) -> Result<(), Error> {
         book(tx, "job", "").await.map(drop)
     }
@@ -292,7 +292,7 @@ async fn a_due_time_commits_once_under_repeat() {
 
 #[tokio::test]
 async fn a_commit_ends_the_doubt_and_a_rollback_leaves_it() {
-    #[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", request = (), lease = lease, database = db, transaction = tx)]
+    #[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", request = (), lease = lease, database = db, transaction = tx, name = "pay")]
     async fn charge(db: PgPool, key: u32, can_book: bool) -> Result<i64, Error> {
         lease.point_of_no_return().await?;
         let booked = book(tx, "account", "").await?;

@@ -44,7 +44,7 @@ async fn ship(id: u32, panics: bool) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "pay:{id}", ttl = "30s", remember = "1h", request = ())]
+#[distributed_lock(key = "paid:{id}", ttl = "30s", remember = "1h", request = ())]
 async fn pay(id: u32) -> Result<(), LockError> {
     pending().await
 }

@@ -47,7 +47,7 @@ const fn operation(name: &'static str, start: fn(LockManager) -> BoxFuture) -> O
 #[distributed_lock(keys = ["k1", "k2", "k3"], ttl = TTL, wait = DEADLINE, fenced = true, lease = lease, manager = locks)]
 async fn guarded(locks: &LockManager) -> Result<(), LockError> {
     yield_now().await;
-    assert!(lease.fence() > 0);
+    assert!(lease.fence().is_some());
     yield_now().await;
     Ok(())
 }

@@ -205,10 +205,15 @@ async fn fencing_tokens_grow_with_each_handover_and_between_processes() {
                     let lease = request.acquire().await.expect("acquired");
                     let entry = recorder.enter("k", &format!("{process}.{task}"));
                     if is_fenced {
-                        let before = last.swap(lease.fence(), Ordering::SeqCst);
-                        assert!(lease.fence() > before, "{} after {before}", lease.fence());
+                        let before =
+                            last.swap(lease.fence().expect("it is fenced"), Ordering::SeqCst);
+                        assert!(
+                            lease.fence().expect("it is fenced") > before,
+                            "{} after {before}",
+                            lease.fence().expect("it is fenced")
+                        );
                     } else {
-                        assert_eq!(lease.fence(), 0);
+                        assert_eq!(lease.fence(), None);
                     }
                     drop(entry);
                     lease.release().await.expect("released");

@@ -234,7 +234,7 @@ async fn a_manager_with_extreme_durations_works_or_is_not_built() {
                     .acquire()
                     .await
                     .expect("free");
-                assert!(lease.fence() > 0);
+                assert!(lease.fence().is_some());
                 lease.release().await.expect("released");
                 let busy = locks.lock("k").ttl(max_ttl).acquire().await;
                 assert!(busy.is_err_and(|error| error.is_busy()), "{durations}");
@@ -262,7 +262,7 @@ async fn a_server_accepts_the_longest_durations() {
         .acquire();
     let lease = lease.await.expect("free");
     lease.extend().await.expect("held");
-    assert!(lease.remaining() > DAY * 9 / 10 && lease.fence() > 0);
+    assert!(lease.remaining() > DAY * 9 / 10 && lease.fence().is_some());
     lease.release().await.expect("released");
     let server = &fleet.servers()[0];
     assert!((1..=86_400_000).contains(&server.pttl("k")));

@@ -116,7 +116,7 @@ async fn use_all_features(locks: LockManager, key: &str) {
     let other = format!("{key}, second key");
     let both = locks.lock_all([key, &other]).ttl(TTL).fenced(true);
     let lease = both.wait(DEADLINE).acquire().await.expect("free");
-    assert!(lease.fence() > 0);
+    assert!(lease.fence().is_some());
     drop(lease);
     let hold_at_least = Duration::from_millis(20);
     let kept = request().wait(DEADLINE).hold_at_least(hold_at_least);

@@ -227,10 +227,10 @@ async fn the_next_holder_gets_a_larger_fencing_token() {
     assert!(force_release(&operator, "k").await.is_complete());
     let lost = tokio::time::timeout(DEADLINE, before.lost()).await;
     lost.expect("the holder loses the lock in time");
-    let fence = before.fence();
+    let fence = before.fence().expect("it is fenced");
     drop(before);
     let after = fenced(&operator).await.expect("the lock is free");
-    assert!(after.fence() > fence);
+    assert!(after.fence().expect("it is fenced") > fence);
     after.release().await.expect("the lock is released");
 }
 

@@ -49,7 +49,7 @@ async fn all_nodes_show_the_owner_of_a_held_lock() {
             Some(&owner)
         );
         assert_eq!(owner.as_bytes(), value.as_bytes());
-        assert_eq!(node.fence, Some(lease.fence()));
+        assert_eq!(node.fence, lease.fence());
         let text = inspection.to_string();
         assert!(
             text.contains(&value) && text.contains(&*node.node),
@@ -281,7 +281,7 @@ async fn embedded_nodes_show_the_owner_and_the_fence() {
         inspection
             .nodes
             .iter()
-            .all(|node| node.fence == Some(lease.fence()))
+            .all(|node| node.fence == lease.fence())
     );
 }
 
@@ -312,13 +312,13 @@ async fn a_holder_label_is_shown_and_changes_nothing_else() {
         let busy = plain.lock("k").ttl(TTL).acquire().await;
         assert!(busy.expect_err("the lock is held").is_busy());
         let waiting = tokio::spawn(request(&plain).acquire());
-        let first = lease.fence();
+        let first = lease.fence().expect("it is fenced");
         lease.release().await.expect("the lock is released");
         let lease = waiting
             .await
             .expect("the task does not panic")
             .expect("the lock is free");
-        assert!(lease.fence() > first);
+        assert!(lease.fence().expect("it is fenced") > first);
         let LockStatus::Held { owner, .. } = inspect(&labelled, "k").await.status() else {
             panic!("the lock is not held")
         };

@@ -21,7 +21,7 @@ impl Log for Logger {
     fn flush(&self) {}
 }
 
-#[distributed_lock(key = "pay:{id}", remember = "1h", request = ())]
+#[distributed_lock(key = "pay:{id}", remember = "1h", request = (), name = "pay")]
 async fn pay(id: u8) -> Result<u8, LockError> {
     Ok(id)
 }

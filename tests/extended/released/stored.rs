@@ -149,7 +149,7 @@ async fn a_cleared_result_is_replaced_once() {
 
 #[tokio::test]
 async fn a_mark_puts_its_key_in_doubt() {
-    #[distributed_lock(key = "pay", ttl = "60s", remember = "24h", request = (), lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "60s", remember = "24h", request = (), lease = lease, name = "pay")]
     async fn charge() -> Result<(), LockError> {
         lease.point_of_no_return().await
     }
@@ -160,7 +160,7 @@ async fn a_mark_puts_its_key_in_doubt() {
 
 #[tokio::test]
 async fn a_receipt_is_returned_only_for_its_request() {
-    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, transaction = tx)]
+    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, transaction = tx, name = "pay")]
     async fn book(db: PgPool, cents: u64) -> anyhow::Result<String> {
         let receipt = sqlx::query_scalar("SELECT 'again'");
         Ok(receipt.fetch_one(tx).await?)
@@ -174,7 +174,7 @@ async fn a_receipt_is_returned_only_for_its_request() {
 
 #[tokio::test]
 async fn a_tick_with_a_receipt_is_done_and_the_next_one_commits() {
-    #[distributed_lock(key = "job", ttl = "60s", wait = "60s", tick = tick, database = db, transaction = tx)]
+    #[distributed_lock(key = "job", ttl = "60s", wait = "60s", max_hold = "30d", tick = tick, database = db, transaction = tx, name = "job")]
     async fn job(db: &PgPool, tick: u64) -> anyhow::Result<()> {
         let insert = sqlx::query("INSERT INTO runs DEFAULT VALUES");
         insert.execute(tx).await?;
@@ -193,7 +193,7 @@ async fn a_tick_with_a_receipt_is_done_and_the_next_one_commits() {
 async fn the_next_fencing_token_is_larger() {
     let (_fleet, locks) = start_with("{job}:fence", FENCE, DAY_MS).await;
     let lease = locks.lock("job").ttl(MINUTE).fenced(true).acquire().await;
-    let token = lease.expect("the lock is free").fence();
+    let token = lease.expect("the lock is free").fence().unwrap();
     assert!(token > FENCE.parse::<u64>().expect("a number"), "{token}");
 }
 
@@ -267,7 +267,7 @@ async fn a_young_server_votes_only_with_its_own_marker() {
 
 #[tokio::test]
 async fn a_mark_or_a_result_without_a_value_in_the_table_prevents_a_charge() {
-    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "60s", wait = "60s", remember = "365d", request = &cents, database = db, lease = lease, name = "pay")]
     async fn charge(db: PgPool, cents: u64) -> Result<(), LockError> {
         lease.point_of_no_return().await
     }

@@ -61,7 +61,7 @@ async fn a_granted_lock_is_on_all_replicas() {
             let fence = format!("{{{key}}}:fence");
             assert_eq!(
                 replica.get(&fence),
-                fenced.then(|| lease.fence().to_string())
+                fenced.then(|| lease.fence().expect("it is fenced").to_string())
             );
         }
         lease.extend().await.expect("renewed");

@@ -47,11 +47,11 @@ async fn five_nodes_exclude_renew_fence_and_wake_over_tls() {
     let busy = other.lock("k").ttl(TTL).acquire().await;
     assert!(busy.expect_err("held").is_busy());
     lease.extend().await.expect("renewed");
-    let fence = lease.fence();
+    let fence = lease.fence().expect("it is fenced");
     lease.release().await.expect("released");
     let request = other.lock("k").ttl(TTL).fenced(true);
     let lease = request.acquire().await.expect("free again");
-    assert!(lease.fence() > fence);
+    assert!(lease.fence().expect("it is fenced") > fence);
     lease.release().await.expect("released");
 
     let ttl = Duration::from_secs(2);

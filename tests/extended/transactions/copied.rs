@@ -1,5 +1,6 @@
-//! A program in which two functions share a `once_per` template cannot build a manager.
+//! A program in which two functions share a result key, or two jobs a key, cannot build a manager.
 
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::processes::run_example;
 
 #[tokio::test]
@@ -11,9 +12,48 @@ async fn a_copied_template_fails_every_kind_of_manager() {
             "::debit::run` (",
             "::refund::run` (",
             "`debit:*:*`",
-            "must keep their templates",
+            "must keep their keys",
         ] {
             assert!(line.contains(part), "{line}");
         }
     }
+}
+
+#[tokio::test]
+async fn so_does_the_copied_key_of_a_job_or_of_a_result_in_redis() {
+    for (example, key) in [
+        ("copied_job", "`cron:report`"),
+        ("copied_result_key", "`mail:*`"),
+    ] {
+        let (status, output) = run_example(example, None, &[]).await;
+        assert_eq!(status, Some(0), "{output}");
+        assert!(
+            output.contains(key) && output.contains("same `name`"),
+            "{output}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_shared_lock_a_shared_name_and_a_template_without_text_are_no_copies() {
+    #[distributed_lock(key = "shared", every = "1h", max_hold = "1m", name = "shared")]
+    async fn hourly() {}
+    #[distributed_lock(key = "shared", cron = "@daily", max_hold = "1m", name = "shared")]
+    async fn daily() {}
+    #[distributed_lock(key = "shared", on_busy = skip)]
+    async fn by_an_admin() {}
+    #[distributed_lock(key = "shared", remember = "1h", request = ())]
+    async fn with_a_result() -> Result<(), LockError> {
+        Ok(())
+    }
+    #[distributed_lock(key = "{a}:{b}", every = "1h", max_hold = "1m")]
+    async fn one(a: u8, b: u8) {}
+    #[distributed_lock(key = "{a}:{b}", every = "1h", max_hold = "1m")]
+    async fn other(a: u8, b: u8) {}
+
+    let _ = (hourly, daily, by_an_admin, one, other);
+    LockManager::in_memory()
+        .scope(with_a_result())
+        .await
+        .unwrap();
 }

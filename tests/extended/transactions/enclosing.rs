@@ -9,7 +9,7 @@ async fn stacked(db: PgPool) -> Result<i64, Error> {
     book(tx, "account", "").await
 }
 
-#[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, transaction = tx)]
+#[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
 #[distributed_lock(key = "other", ttl = "30s")]
 #[distributed_lock(key = "account", ttl = "3s", on_cancel = finish)]
 async fn stacked_in_tasks(db: PgPool) -> Result<i64, Error> {

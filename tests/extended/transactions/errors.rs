@@ -166,7 +166,7 @@ async fn a_missing_prepared_statement_names_the_pooler() {
 
 #[tokio::test]
 async fn a_transaction_with_its_own_receipt_does_not_warn_inside_a_job() {
-    #[distributed_lock(key = "tenant", ttl = "30s", tick = night, database = db, transaction = tx)]
+    #[distributed_lock(key = "tenant", ttl = "30s", max_hold = "30d", tick = night, database = db, transaction = tx)]
     async fn invoice(db: &PgPool, night: u32) -> Result<(), Error> {
         book(tx, "tenant", "").await.map(drop)
     }

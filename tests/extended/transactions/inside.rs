@@ -3,7 +3,7 @@
 use super::*;
 use lock_runtime::distributed_lock;
 
-#[distributed_lock(keys = ["pay:{id}", "account"], ttl = "30s", remember = "1h", request = &id, database = db, transaction = tx, redis = optional)]
+#[distributed_lock(keys = ["pay:{id}", "account"], ttl = "30s", remember = "1h", request = &id, database = db, transaction = tx, redis = optional, name = "pay")]
 async fn pay(db: PgPool, id: u32) -> Result<i64, Error> {
     book(tx, "account", &id.to_string()).await
 }
@@ -33,7 +33,7 @@ async fn in_a_body_that_finishes(db: PgPool) -> Result<(), Error> {
     Box::pin(pay_twice(db, 1)).await
 }
 
-#[distributed_lock(key = "job", ttl = "30s", every = "1h", max_hold = "30d")]
+#[distributed_lock(key = "job", ttl = "30s", every = "1h", max_hold = "30d", name = "job")]
 async fn in_a_job(db: PgPool) -> Result<(), Error> {
     Box::pin(pay_twice(db, 2)).await
 }

@@ -4,12 +4,12 @@ use super::*;
 use lock_runtime::distributed_lock;
 use lock_tests::{Fleet, RedisServer};
 
-#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "15s", remember = "1h", request = (), database = db, transaction = tx)]
+#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "15s", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
 async fn pay(db: PgPool, key: u32) -> Result<i64, Error> {
     book(tx, "account", "").await
 }
 
-#[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", request = (), lease = _lease, database = db, transaction = tx)]
+#[distributed_lock(key = "pay:{key}", ttl = "30s", remember = "1h", request = (), lease = _lease, database = db, transaction = tx, name = "pay")]
 async fn pay_with_lease(db: PgPool, key: u32) -> Result<i64, Error> {
     book(tx, "account", "").await
 }

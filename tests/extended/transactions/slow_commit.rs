@@ -10,7 +10,7 @@ const CHECK_FIRST: &str = "no answer in 10s (the limit is one `ttl`, and at leas
 const REMEDY: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 
 /// Its `ttl` is below the minimum timeout of a commit.
-#[distributed_lock(key = "import", ttl = "8s", tick = HOUR.as_secs(), database = db, transaction = tx)]
+#[distributed_lock(key = "import", ttl = "8s", max_hold = "30d", tick = HOUR.as_secs(), database = db, transaction = tx)]
 async fn import(db: &PgPool, last_statement: &str) -> Result<(), Error> {
     book(tx, "account", "").await?;
     sqlx::query(last_statement).execute(tx).await?;

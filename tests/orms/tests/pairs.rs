@@ -60,7 +60,7 @@ macro_rules! tenants {
                 bill(&db, SystemTime::UNIX_EPOCH).await
             }
 
-            #[distributed_lock(key = "billing", ttl = "10s", tick = night, database = db, transaction = _tx)]
+            #[distributed_lock(key = "billing", ttl = "10s", max_hold = "30d", tick = night, database = db, transaction = _tx)]
             async fn bill(db: &$pool, night: SystemTime) -> anyhow::Result<()> {
                 Ok(())
             }

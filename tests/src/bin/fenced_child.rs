@@ -75,7 +75,11 @@ impl Payment {
     async fn pay(mut self, lease: &Lease) {
         let inside = self.record.enter("payment", &self.owner);
         inside.step("sent");
-        println!("UPDATE {} {}", lease.fence(), self.owner);
+        println!(
+            "UPDATE {} {}",
+            lease.fence().expect("it is fenced"),
+            self.owner
+        );
         // Yield, or the steps before and after a pause of this process could run in the same poll.
         tokio::task::yield_now().await;
         let command = self.commands.recv().await;
@@ -115,14 +119,14 @@ async fn execute_commands(locks: &LockManager, ttl: Duration) {
             "take" => {
                 let request = locks.lock("account").ttl(ttl).wait(DEADLINE).fenced(true);
                 let lease = request.acquire().await.expect("the lock becomes free");
-                println!("{}", lease.fence());
+                println!("{}", lease.fence().expect("it is fenced"));
                 held = Some(lease);
             }
             "take once" => {
                 let request = locks.lock("account").ttl(ttl).wait(DEADLINE).fenced(true);
                 let lease = request.extend(false).acquire().await;
                 let lease = lease.expect("the lock becomes free");
-                println!("{}", lease.fence());
+                println!("{}", lease.fence().expect("it is fenced"));
                 lease.lost().await;
                 println!("lost");
             }

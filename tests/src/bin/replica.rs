@@ -69,13 +69,13 @@ impl Options {
             .expect("the journal is writable");
     }
 
-    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, tick = tick)]
+    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, max_hold = "30d", tick = tick, name = "job")]
     async fn run_for(&self, tick: u64) -> Result<Option<()>, LockError> {
         self.work(tick).await;
         Ok(Some(()))
     }
 
-    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, every = self.every, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = self.ttl, wait = self.wait, every = self.every, max_hold = "30d", name = "job")]
     async fn run_in_period(&self, tick: u64) -> Result<Option<()>, LockError> {
         self.work(tick).await;
         Ok(Some(()))

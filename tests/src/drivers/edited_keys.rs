@@ -26,7 +26,7 @@ async fn top_up<D: Driver>(db: &Arc<D::Pool>, id: u32) -> Result<(), LockError> 
     credit::<D>(tx).await
 }
 
-#[distributed_lock(key = "job:fees", tick = FIRST, ttl = "30s", database = db, transaction = tx)]
+#[distributed_lock(key = "job:fees", max_hold = "30d", tick = FIRST, ttl = "30s", database = db, transaction = tx)]
 async fn fees<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     credit::<D>(tx).await
 }

@@ -100,7 +100,13 @@ impl LockRequest<Finish> {
         let mut guard = Guard::new(self);
         guard.acquire().await?;
         let body = async { body(running_lease()).await };
-        let ran = guard.spawn(Nodes, body, Fallible::is_ok, (), Fallible::failure_text);
+        let ran = guard.spawn(
+            Nodes::NEW,
+            body,
+            Fallible::is_ok,
+            (),
+            Fallible::failure_text,
+        );
         Ran::output(ran.await)
     }
 }

@@ -151,7 +151,7 @@ impl LockRequest<Remember> {
         T: Serialize + DeserializeOwned + Send + 'static,
         E: Send + 'static,
     {
-        in_task(self, Nodes, body).await
+        in_task(self, Nodes::NEW, body).await
     }
 }
 
@@ -169,7 +169,7 @@ impl LockRequest<Remember<Stop>> {
         Fut: Future<Output = Result<T, E>>,
         T: Serialize + DeserializeOwned,
     {
-        in_place(self, Nodes, body).await
+        in_place(self, Nodes::NEW, body).await
     }
 }
 

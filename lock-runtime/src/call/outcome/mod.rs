@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | Plain | Nothing | Nothing |
 //! | Job | A last-run record on the nodes | A last-run record, written by the release |
-//! | `remember` | A result on the nodes | A result on the nodes, written by the release |
+//! | `remember` | A result on the nodes, then an in-doubt marker | A result on the nodes, written by the release |
 //! | `remember` with `database` | A result on the nodes, then in the table | A result in the table |
 //! | `transaction` | A record on the nodes, then in the table | A [commit](transaction) with its idempotency record |
 //!
@@ -24,6 +24,7 @@ pub(crate) mod transaction;
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::database::limits::Limits;
 use crate::error::LockError;
@@ -33,6 +34,8 @@ use crate::node::{Content, Kind, StoredValue};
 use crate::options::{LockOptions, Storage};
 use crate::quorum::NotAcquired;
 use crate::telemetry::{CALL_LINES, log_or_print};
+
+const RETURNED_EARLY: &str = "an earlier call has passed its point of no return, and this one has returned Ok before its own";
 
 /// A body's value as JSON, or the reason it cannot be stored.
 pub(super) type Json = Result<Vec<u8>, String>;
@@ -97,9 +100,17 @@ pub enum Success {
 }
 
 /// The `Outcome` and `Store` for a call without a database. The nodes check for a last-run record or stored result
-/// during the acquisition, so nothing is left to look up.
+/// during the acquisition, so only an in-doubt marker is left to look up.
 #[derive(Debug)]
-pub struct Nodes;
+pub struct Nodes {
+    /// The age of an earlier call's in-doubt marker.
+    earlier_mark: Option<Duration>,
+}
+
+impl Nodes {
+    /// The state before the search for a marker.
+    pub const NEW: Self = Self { earlier_mark: None };
+}
 
 impl Outcome for Nodes {
     const STORAGE: Storage = Storage::Nodes;
@@ -110,8 +121,21 @@ impl Outcome for Nodes {
         Ok(())
     }
 
-    async fn find(self, _: &LeaseInner) -> Result<Self::Open, NotRun> {
-        Ok((self, ()))
+    async fn find(self, lease: &LeaseInner) -> Result<Self::Open, NotRun> {
+        // A function without a lease has no point of no return, so it is spared the round trip.
+        if lease.options.remember.is_none() || lease.options.hides_lease {
+            return Ok((self, ()));
+        }
+        let check_lease = || {
+            lease
+                .left()
+                .map(drop)
+                .map_err(|end| lease.not_started_error(end))
+        };
+        let marks = lease.earlier_marks().map_err(NotRun::Error)?;
+        let earlier_mark = Box::pin(async move { marks.read_age(&check_lease).await }).await;
+        let earlier_mark = earlier_mark.map_err(NotRun::Error)?;
+        Ok((Self { earlier_mark }, ()))
     }
 }
 
@@ -119,6 +143,13 @@ impl Store for Nodes {
     const COMMITS: bool = false;
 
     async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
+        if let Some(age) = self.earlier_mark
+            && !lease.knows_of_earlier_mark()
+        {
+            lease.report_doubt(RETURNED_EARLY);
+            let key = lease.options.first_key();
+            return Err(LockError::InDoubt { key, age });
+        }
         log_missing_value(lease, json.as_ref());
         Ok(Success::ForNodes(json.map(|json| Content {
             kind: json.as_ref().map_or(Kind::NoValue, |_| Kind::Value),

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::transaction::while_held;
-use super::{Json, NotRun, Outcome, Store, Success, log_missing_value};
+use super::{Json, NotRun, Outcome, RETURNED_EARLY, Store, Success, log_missing_value};
 use crate::database::health::probe;
 use crate::database::limits::Limits;
 use crate::database::results::ResultRow;
@@ -85,7 +85,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 (ResultOutcome::Superseded, success, Some(reason))
             }
             Err(refusal @ (LockError::InDoubt { .. } | LockError::Conflict { .. })) => {
-                lease.report_doubt("an earlier call has passed its point of no return, and this one has returned Ok before its own");
+                lease.report_doubt(RETURNED_EARLY);
                 return Err(refusal);
             }
             Err(error) => {

@@ -7,8 +7,7 @@ use super::keys::{fits, sample};
 use super::known::Known;
 use super::program::{Program, Refusals};
 use crate::database::{DatabaseError, Session};
-use crate::options::Storage;
-use crate::registry::{self, Registered};
+use crate::registry::{self, Records, Registered};
 use crate::util::fmt::Escaped;
 
 /// A function whose outline has no live row.
@@ -28,7 +27,7 @@ impl Appeared {
             _ if function.is_named => has_name,
             // Format 7 has recorded neither idle functions nor removals, so a missing row proves nothing. It has no
             // row for a function without `transaction`.
-            None => has_name && function.storage == Storage::Transaction,
+            None => has_name && function.records == Records::InTransaction,
             Some(_) if self.may_be_renamed && !row.is_removed => row.is_of_this_program(),
             // The methods of several types can have the same default name.
             Some(origin) => has_name && origin.path == function.path(),

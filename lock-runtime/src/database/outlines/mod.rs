@@ -119,7 +119,7 @@ impl<'a> Comparison<'a> {
         pool: Option<usize>,
         table: &[u8],
     ) -> Option<Self> {
-        let function = options.registered?;
+        let function = options.registered.filter(|it| it.uses_table())?;
         let program = Program::of_call(quorum, function);
         let comparison = Self {
             program,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::config::ServerConfig;
-use super::info::read_info;
+use super::info::{Info, read_info};
 use super::server::Server;
 use crate::node::connect_error::{ConnectError, DownCause};
 use crate::node::risks::Risk;
@@ -41,13 +41,13 @@ impl Hazards {
     ) -> Result<(), ConnectError> {
         info.clone_into(&mut self.info);
         self.shows_memory = !memory.is_empty();
-        let risks = self.find(config, memory);
+        let (info, risks) = self.find(config, memory);
         self.was_used |= config.was_used.load(Ordering::Relaxed);
         if !self.was_used && !risks.is_empty() {
-            return Err(DownCause::Unsafe.because(explain(config, &risks)));
+            return Err(DownCause::Unsafe.because(explain(config, &info, &risks)));
         }
         self.was_used = true;
-        self.log_change(config, risks);
+        self.log_change(config, &info, risks);
         Ok(())
     }
 
@@ -62,22 +62,22 @@ impl Hazards {
             if let Ok(memory) = server.send(redis::cmd("INFO").arg("memory")).await
                 && let Ok(memory) = redis::from_redis_value::<String>(memory)
             {
-                self.log_change(config, self.find(config, &memory));
+                let (info, risks) = self.find(config, &memory);
+                self.log_change(config, &info, risks);
             }
         }
     }
 
-    fn find(&self, config: &ServerConfig, memory: &str) -> Vec<Risk> {
+    fn find(&self, config: &ServerConfig, memory: &str) -> (Info, Vec<Risk>) {
         let info = read_info(&format!("{}\n{memory}", self.info));
         let risks = info.risks(config.max_ttl.is_some());
-        risks
-            .filter(|risk| !config.accepted.contains(*risk))
-            .collect()
+        let risks = risks.filter(|risk| !config.accepted.contains(*risk));
+        (info, risks.collect())
     }
 
-    fn log_change(&mut self, config: &ServerConfig, risks: Vec<Risk>) {
+    fn log_change(&mut self, config: &ServerConfig, info: &Info, risks: Vec<Risk>) {
         if risks.iter().any(|risk| !self.known.contains(risk)) {
-            let (node, reason) = (Arc::clone(&config.name), explain(config, &risks));
+            let (node, reason) = (Arc::clone(&config.name), explain(config, info, &risks));
             report(move || {
                 let (node, reason) = (&*node, &*reason);
                 log_or_print!(
@@ -92,8 +92,11 @@ impl Hazards {
     }
 }
 
-fn explain(config: &ServerConfig, risks: &[Risk]) -> String {
+fn explain(config: &ServerConfig, info: &Info, risks: &[Risk]) -> String {
     let reason = |risk: &Risk| match risk {
+        Risk::Eviction if info.hides_policy() => {
+            "its eviction policy cannot be read, so it may delete a held lock or a job's last run; permit +info"
+        }
         Risk::Eviction => {
             "it evicts keys when its memory is full, so a lock can have two holders and a job can run again; use a Redis that holds no cache, with maxmemory-policy noeviction"
         }
@@ -103,8 +106,13 @@ fn explain(config: &ServerConfig, risks: &[Risk]) -> String {
     };
     let reasons: Vec<_> = risks.iter().map(reason).collect();
     let accepted = config.accepted.with(risks.iter().copied());
+    let first = if risks.contains(&Risk::Eviction) && info.hides_policy() {
+        "confirm that maxmemory-policy is noeviction and "
+    } else {
+        ""
+    };
     format!(
-        "{}, or accept that with {}",
+        "{}, or {first}accept that with {}",
         reasons.join("; also, "),
         accepted.setting()
     )

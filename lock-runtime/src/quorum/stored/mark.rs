@@ -47,16 +47,12 @@ impl Grant {
         Some(self.marks_as(Arc::clone(&self.owner), self.fencing_token()?))
     }
 
-    /// Returns a handle to any in-doubt marker that the nodes have for this key, for a function that keeps its own
-    /// marker in the database. The handle's owner token holds no lock, so it cannot store a marker.
+    /// Returns a handle to any in-doubt marker that the nodes have for this key. Its owner token holds no lock, so it
+    /// cannot store a marker.
     ///
-    /// Such a function usually has no fencing token, so the handle uses `TOKEN_LIMIT`, and its `delete` removes any
+    /// A function with `database` usually has no fencing token, so the handle uses `TOKEN_LIMIT`, and its `delete` removes any
     /// marker. If delayed, it can remove the marker of a later function without `database`. `docs/operations/rollouts.md`
     /// requires stopping such processes first, or a separate duplicate check.
-    #[cfg_attr(
-        not(feature = "remember"),
-        allow(dead_code, reason = "it is for results")
-    )]
     pub(crate) fn earlier_marks(&self) -> Option<Marks> {
         let token = self.quorum.owner_tokens.fresh(None).ok()?;
         let non_holder = Ownership::new(Arc::clone(&self.owner.key), token);
@@ -109,10 +105,6 @@ impl Marks {
 
     /// Returns the age of another function's marker, if one is found. A function that passed its point of no return has
     /// its marker on a majority, so any majority of responses reveals it.
-    #[cfg_attr(
-        not(feature = "remember"),
-        allow(dead_code, reason = "it is for results")
-    )]
     pub(crate) async fn read_age(
         &self,
         check_lease: CheckLease<'_>,
@@ -208,7 +200,7 @@ impl Marks {
 
 const NOT_STORED: &str = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
 const NOT_ASKED: &str =
-    "did not pass its point of no return, because too few lock nodes have answered; try again";
+    "may have an in-doubt marker, because too few lock nodes have answered; try again";
 const NOT_DELETED: &str = "may stay in doubt, because too few lock nodes have deleted its mark";
 
 fn is_stored(replies: &[Reply]) -> bool {

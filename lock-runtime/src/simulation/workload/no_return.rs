@@ -33,7 +33,7 @@ impl Point {
         sleep(self.after).await;
         let situation = match timeout(self.max_wait, lease.point_of_no_return()).await {
             Ok(Ok(())) => {
-                let token = lease.fence();
+                let token = lease.fence().unwrap_or(0);
                 record(shared, key, |history| {
                     history.marks.passed.push(Passed { body, token });
                 });

@@ -47,7 +47,7 @@ async fn other_leases(order: Order) -> Result<u64, LockError> {
 #[distributed_lock(key = "order", lease = lease)]
 async fn shadowed_lease(leases: Vec<Lease>) -> Result<u64, LockError> {
     assert!(!lease.is_lost());
-    Ok(leases.iter().map(|lease| lease.fence() + 1).sum())
+    Ok(leases.iter().map(|lease| lease.fence().unwrap_or(0) + 1).sum())
 }
 
 #[distributed_lock(keys = ["pay:#{id}", "user:id:{id}", "{{id}}:{id}", "#identity", "price:${id}", "user:id"])]

@@ -16,7 +16,7 @@ async fn only_the_key_needs_it(id: u64) -> Result<(), LockError> {
 
 #[distributed_lock(key = "order:{}", ttl = "8s", lease = lease, fenced = true)]
 async fn lease_in_body() -> Result<u64, LockError> {
-    Ok(lease.fence())
+    Ok(lease.fence().unwrap_or(0))
 }
 
 #[distributed_lock(key = "order:{id", ttl = "8s")]

@@ -8,7 +8,7 @@ async fn text() -> Result<(), LockError> {
 
 #[distributed_lock(key = "order", ttl = "8s", lease = lease, fenced = 1)]
 async fn number() -> Result<u64, LockError> {
-    Ok(lease.fence())
+    Ok(lease.fence().unwrap_or(0))
 }
 
 fn main() {}

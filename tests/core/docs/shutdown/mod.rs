@@ -72,7 +72,7 @@ async fn process(message: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-#[distributed_lock(key = "report", every = "1h", max_hold = "30d")]
+#[distributed_lock(key = "report", every = "1h", max_hold = "30d", name = "report")]
 async fn send_report() -> Result<(), LockError> {
     sleep(10 * SECOND).await;
     Ok(())

@@ -133,7 +133,7 @@ async fn a_result_that_is_still_unstored_after_a_shutdown_is_logged() {
 
 #[tokio::test]
 async fn only_a_body_that_was_told_of_a_marker_replaces_it() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, name = "pay")]
     async fn without_lease(db: PgPool, runs: Arc<AtomicU32>) -> Result<bool, Error> {
         runs.fetch_add(1, SeqCst);
         Ok(true)
@@ -163,7 +163,7 @@ async fn only_a_body_that_was_told_of_a_marker_replaces_it() {
 
 #[tokio::test]
 async fn on_replay_applies_to_a_result_that_a_rival_stored_first() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, on_replay = |n| n + 100)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, on_replay = |n| n + 100, name = "pay")]
     async fn overtaken(db: PgPool) -> Result<u32, Error> {
         let rival = tokio::spawn(pay(db.clone(), 500, Provider::Charges(7)));
         rival.await.unwrap()?;

@@ -107,7 +107,7 @@ async fn of_many_calls_without_a_shared_lock_one_passes() {
 
 #[tokio::test]
 async fn redis_stores_nothing_and_an_inner_transaction_keeps_its_claim() {
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "30d", request = (), database = db, lease = lease)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "30d", request = (), database = db, lease = lease, name = "pay")]
     async fn pay(db: PgPool) -> Result<i64, Error> {
         book_around(&db, lease).await
     }

@@ -18,7 +18,7 @@ async fn optional(db: PgPool) -> Result<i64, Error> {
 }
 
 #[distributed_lock(key = "account", database = db, transaction = tx)]
-#[distributed_lock(key = "pay", remember = "1h", request = (), database = db, lease = lease)]
+#[distributed_lock(key = "pay", remember = "1h", request = (), database = db, lease = lease, name = "pay")]
 async fn by_default(db: PgPool) -> Result<i64, Error> {
     let before = book(tx, "account", "").await?;
     lease.point_of_no_return().await?;
@@ -90,7 +90,7 @@ async fn a_transaction_commits_over_a_new_mark() {
 #[tokio::test]
 async fn a_point_passes_inside_a_transaction_of_another_kind_of_database() {
     #[distributed_lock(key = "account", database = ledger, transaction = _tx)]
-    #[distributed_lock(key = "pay", remember = "1h", request = (), database = markers, lease = lease)]
+    #[distributed_lock(key = "pay", remember = "1h", request = (), database = markers, lease = lease, name = "pay")]
     async fn pay(markers: PgPool, ledger: sqlx::SqlitePool) -> Result<(), Error> {
         Ok(lease.point_of_no_return().await?)
     }

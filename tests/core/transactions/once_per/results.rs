@@ -203,7 +203,7 @@ async fn without_once_per_a_wrapped_err_commits_in_the_form_of_a_nested_one() {
     #[serde(transparent)]
     struct Committed(Result<(), u8>);
 
-    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, transaction = tx)]
+    #[distributed_lock(key = "pay", ttl = "30s", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
     async fn pay(db: SqlitePool) -> Result<Committed, Error> {
         write(tx).await?;
         Ok(Committed(Err(2)))

@@ -149,7 +149,7 @@ async fn services_can_lock_on_five_nodes_and_check_finds_no_problem() {
     // The user needs permissions for the fencing token, and for the message that wakes waiting processes.
     let held = locks.lock("order:1").ttl(DEADLINE).fenced(true).acquire();
     let held = held.await.expect("the lock is free");
-    assert!(held.fence() > 0);
+    assert!(held.fence().is_some());
     let inspection = locks
         .inspect("order:1")
         .await

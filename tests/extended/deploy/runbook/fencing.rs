@@ -15,7 +15,7 @@ async fn token_without(locks: &LockManager, excluded: &[&RedisServer]) -> u64 {
     let request = locks.lock("k").ttl(LONG).fenced(true);
     let lease = request.acquire().await;
     let lease = lease.expect("the lock is free on the other nodes");
-    let token = lease.fence();
+    let token = lease.fence().expect("it is fenced");
     vacate(excluded.iter().copied(), "k").await;
     lease.release().await.expect("the lock is released");
     token

@@ -1,11 +1,11 @@
 //! The printed types extend the debit in its long form, and both versions return each other's results.
 
 use crate::transactions::*;
+use lock_runtime::{IdempotencyKey, distributed_lock};
 
-include!("long_debit.rs");
 include!("extended.rs");
 
-#[distributed_lock(idempotency_key = "debit:7:{key}", remember = "365d", request = &Request(key.clone(), 5, coupon), database = db, transaction = tx)]
+#[distributed_lock(idempotency_key = "payment:7:{key}", remember = "365d", request = &Request(key.clone(), 5, coupon), database = db, transaction = tx)]
 async fn extended(
     db: PgPool,
     key: IdempotencyKey,
@@ -19,7 +19,7 @@ async fn extended(
 #[tokio::test]
 async fn retries_cross_the_versions() {
     let (_postgres, db) = super::long_form::account_with_100_cents().await;
-    let old = |key| alone().scope(debit(db.clone(), 7, super::client_key(key), 5));
+    let old = |key| alone().scope(super::long_form::call(db.clone(), super::client_key(key)));
     let new = |key, coupon, result| {
         alone().scope(extended(db.clone(), super::client_key(key), coupon, result))
     };

@@ -3,16 +3,16 @@ use sqlx::{PgPool, query};
 
 /// Returns `false` if the balance is too low.
 #[distributed_lock(
-    key = "account:{customer}",                // one debit per account at a time
-    idempotency_key = "debit:{customer}:{id}", // a retry gets the first result
+    key = "account:{customer}",                  // one debit per account at a time
+    idempotency_key = "payment:{customer}:{id}", // a retry gets the first result
     remember = "365d",
-    request = &(&id, cents),                   // rejects the result of another id or amount
+    request = &(&id, cents),                     // rejects the result of another id or amount
     database = db,
-    transaction = tx,                          // the result commits with the writes
-    redis = optional,                          // row locks take over if Redis is down
+    transaction = tx,                            // the result commits with the writes
+    redis = optional,                            // row locks take over if Redis is down
     ttl = "8s",
     wait = "5s",
-    max_hold = "30s",                          // frees the lock if the database stops responding
+    max_hold = "30s",                            // frees the lock if the database stops responding
 )]
 async fn debit(db: PgPool, customer: i64, id: IdempotencyKey, cents: u32) -> anyhow::Result<bool> {
     let update = query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")

@@ -5,8 +5,22 @@ use crate::transactions::*;
 
 include!("long_debit.rs");
 
+pub(super) async fn call(db: PgPool, id: IdempotencyKey) -> anyhow::Result<bool> {
+    debit(db, 7, id, 5).await
+}
+
+/// The guide's debit, as it was deployed before `once_per`.
+#[distributed_lock(idempotency_key = "debit:7:{id}", remember = "365d", request = &(&id, cents), database = db, transaction = _tx)]
+async fn former(db: PgPool, id: IdempotencyKey, cents: u32) -> anyhow::Result<bool> {
+    Ok(true)
+}
+
 mod webhook {
     include!("long_webhook.rs");
+
+    fn event_key(id: &str) -> String {
+        format!("event:{id}")
+    }
 
     pub(super) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
         on_invoice_paid(db, "a".to_owned(), "payment".to_owned(), 1, 5).await
@@ -44,6 +58,10 @@ async fn a_retry_is_replayed_without_redis_but_rejected_after_a_switch_to_once_p
         locks.scope(webhook::call(db.clone())).await.unwrap();
     }
 
+    alone()
+        .scope(former(db.clone(), "a".parse().unwrap(), 5))
+        .await
+        .unwrap();
     for switched in [
         alone().scope(calls::pay::call(db.clone())).await,
         alone().scope(calls::webhook::call(db.clone())).await,

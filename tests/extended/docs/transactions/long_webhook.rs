@@ -1,7 +1,7 @@
 use lock_runtime::distributed_lock;
 
 #[distributed_lock(
-    idempotency_key = "event:{id}",
+    key = event_key(&id),
     ttl = "8s",
     wait = "5s",
     max_hold = "30s",

@@ -241,7 +241,7 @@ mod inside_another_feature_while_redis_goes_down {
         work.await
     }
 
-    #[distributed_lock(key = "job", ttl = "60s", every = "1h", max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "60s", every = "1h", max_hold = "30d", name = "job")]
     async fn in_a_job(work: Work) -> anyhow::Result<()> {
         work.await
     }

@@ -3,7 +3,7 @@ use lock_runtime::distributed_lock;
 
 #[distributed_lock(key = "order:{id}", ttl = "8s", wait = "2s", fenced = true, lease = lease)]
 async fn ship(db: &sqlx::PgPool, id: i64) -> anyhow::Result<()> {
-    let fence = i64::try_from(lease.fence())?;
+    let fence = i64::try_from(lease.fence().context("the lock is not fenced")?)?;
 
     let state: String = sqlx::query_scalar(
         "UPDATE orders SET fence = $1 WHERE id = $2 AND fence < $1 RETURNING state",

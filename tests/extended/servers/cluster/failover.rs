@@ -61,11 +61,15 @@ async fn assert_held_lock_survives(failure: Failure) {
     })
     .await;
     assert!(!lease.is_lost());
-    let first = lease.fence();
+    let first = lease.fence().expect("it is fenced");
     lease.release().await.expect("held");
     let next = rival.lock("k").ttl(TTL).fenced(true).acquire().await;
     let next = next.expect("free");
-    assert!(next.fence() > first, "{} after {first}", next.fence());
+    assert!(
+        next.fence().expect("it is fenced") > first,
+        "{} after {first}",
+        next.fence().expect("it is fenced")
+    );
 
     // The old primary returns as a replica.
     match failure {

@@ -48,7 +48,7 @@ async fn locks_are_acquired_renewed_and_released_on_every_server() {
             assert!(busy.is_busy(), "{busy}");
             lease.extend().await.expect("held");
             if fenced {
-                let fence = lease.fence();
+                let fence = lease.fence().expect("it is fenced");
                 assert!(fence > last, "{fence} after {last}");
                 last = fence;
                 assert!(owner.exists(&format!("{{{key}}}:fence")));
@@ -78,10 +78,10 @@ async fn unusual_keys_have_fencing_tokens_and_wake_waiting_calls() {
                 cluster.owner_of(key).tracks_keys()
             })
             .await;
-            let fence = held.fence();
+            let fence = held.fence().expect("it is fenced");
             held.release().await.expect("held");
             let next = waiting.await.expect("no panic").expect("released");
-            let next_fence = next.fence();
+            let next_fence = next.fence().expect("it is fenced");
             assert!(last < fence && fence < next_fence, "{key}");
             last = next_fence;
             next.release().await.expect("held");
@@ -158,7 +158,7 @@ async fn lock_all_acquires_all_keys_or_none_on_several_servers() {
             let busy = rival.lock(&**key).ttl(TTL).acquire().await;
             assert!(busy.is_err_and(|error| error.is_busy()), "{key}");
         }
-        let fence = all.fence();
+        let fence = all.fence().expect("it is fenced");
         assert!(fence > last, "{fence} after {last}");
         last = fence;
         all.extend().await.expect("held");
@@ -340,7 +340,7 @@ async fn a_timeout_on_one_shard_causes_no_probe_on_another() {
 async fn each_idempotency_key_with_braces_has_its_own_result() {
     use lock_runtime::{IdempotencyKey, distributed_lock};
 
-    #[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &id, wait = DEADLINE)]
+    #[distributed_lock(idempotency_key = "pay:{id}", remember = "1h", request = &id, wait = DEADLINE, name = "pay")]
     async fn pay(id: IdempotencyKey, receipt: usize) -> Result<usize, LockError> {
         Ok(receipt)
     }

@@ -108,8 +108,8 @@ async fn a_held_lock_survives_while_its_fencing_token_is_on_another_server() {
     let mut first = 0;
     for _ in 0..2 {
         let lease = request(free).acquire().await.expect("free");
-        assert!(lease.fence() > first);
-        first = lease.fence();
+        assert!(lease.fence().expect("it is fenced") > first);
+        first = lease.fence().expect("it is fenced");
         lease.release().await.expect("held");
     }
     let lease = request(held).acquire().await.expect("free");
@@ -153,7 +153,11 @@ async fn a_held_lock_survives_while_its_fencing_token_is_on_another_server() {
         .await
         .expect("no panic");
     let next = next.expect("both keys are on the new server");
-    assert!(next.fence() > first, "{} after {first}", next.fence());
+    assert!(
+        next.fence().expect("it is fenced") > first,
+        "{} after {first}",
+        next.fence().expect("it is fenced")
+    );
     next.release().await.expect("held");
     lease.extend().await.expect("held");
     lease.release().await.expect("held");

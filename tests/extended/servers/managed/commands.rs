@@ -11,7 +11,7 @@ async fn job(locks: &LockManager, id: u8) -> Result<u8, LockError> {
     Ok(id)
 }
 
-#[distributed_lock(key = "pay:{id}", ttl = "60s", remember = "1h", request = (), on_cancel = stop, manager = locks)]
+#[distributed_lock(key = "pay:{id}", ttl = "60s", remember = "1h", request = (), on_cancel = stop, manager = locks, name = "pay")]
 async fn pay(locks: &LockManager, id: u8) -> Result<u64, LockError> {
     Ok(fastrand::u64(..))
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[distributed_lock(keys = ["pay:{payment}", "account"], ttl = "30s", wait = "10m", remember = "1h", request = &cents,
-    database = db, transaction = tx, redis = optional, release = background)]
+    database = db, transaction = tx, redis = optional, release = background, name = "pay")]
 async fn pay(db: PgPool, payment: u32, cents: u32) -> Result<i64, Error> {
     book(tx, "account", &payment.to_string()).await
 }
@@ -184,7 +184,7 @@ async fn a_call_waits_for_the_rows_and_is_then_busy() {
 
 #[tokio::test]
 async fn a_nightly_job_commits_once_while_redis_is_down_and_no_standby_fails() {
-    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", catch_up = "24h", database = db, transaction = tx, redis = optional, max_hold = "30d")]
+    #[distributed_lock(key = "job", ttl = "30s", cron = "@daily", catch_up = "24h", database = db, transaction = tx, redis = optional, max_hold = "30d", name = "job")]
     async fn job(db: PgPool) -> Result<(), Error> {
         book(tx, "job", "").await.map(drop)
     }

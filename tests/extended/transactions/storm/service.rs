@@ -21,19 +21,19 @@ async fn book(tx: &mut PgConnection, account: i32, payment: i32) -> Result<i64, 
     Ok(insert.bind(payment).bind(before).fetch_one(tx).await?)
 }
 
-#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", request = (), database = db, transaction = tx)]
+#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", name = "pay", request = (), database = db, transaction = tx)]
 #[distributed_lock(key = "account:{account}", ttl = "1s", wait = "2s")]
 async fn pay(db: PgPool, account: i32, payment: i32) -> Result<i64, Error> {
     book(tx, account, payment).await
 }
 
-#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", request = (), database = unprepared(&db), transaction = tx)]
+#[distributed_lock(key = "pay:{payment}", ttl = "1s", wait = "2s", remember = "1h", name = "pay", request = (), database = unprepared(&db), transaction = tx)]
 #[distributed_lock(key = "account:{account}", ttl = "1s", wait = "2s")]
 async fn pay_behind_pooler(db: PgPool, account: i32, payment: i32) -> Result<i64, Error> {
     book(tx, account, payment).await
 }
 
-#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", request = &payment,
+#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", name = "pay", request = &payment,
     database = db, transaction = tx, redis = optional, release = background)]
 async fn pay_without_redis(
     db: PgPool,
@@ -44,7 +44,7 @@ async fn pay_without_redis(
     book(tx, account, payment).await
 }
 
-#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", request = &payment,
+#[distributed_lock(keys = ["pay:{payment}", "account:{account}"], ttl = ttl, wait = "2s", remember = "1h", name = "pay", request = &payment,
     database = unprepared(&db), transaction = tx, redis = optional)]
 async fn pay_without_redis_behind_pooler(
     db: PgPool,

@@ -161,7 +161,7 @@ impl Client {
     async fn work(&self, key: &str, lease: &Lease, work_time: Duration) {
         // A permit has no fencing token, so its holders are ordered by a timestamp taken while the lease is valid.
         let order = match self.workload {
-            Workload::Locks => u128::from(lease.fence()),
+            Workload::Locks => u128::from(lease.fence().unwrap_or(0)),
             _ => monotonic().as_nanos(),
         };
         if lease.is_lost() {

@@ -16,13 +16,14 @@ impl Findings {
         let settings = &deployment.risks;
         let mut found = Vec::new();
         if settings.lacks_prefix {
-            found.push((None, Risk::NoPrefix));
+            found.push((None, Risk::NoPrefix, false));
         }
         for (node, facts) in servers(deployment) {
             let info = facts.info.clone().unwrap_or_else(|_| read_info(""));
-            found.extend(info.risks(!self.is_single).map(|risk| (Some(node), risk)));
+            let risks = info.risks(!self.is_single);
+            found.extend(risks.map(|risk| (Some(node), risk, info.hides_policy())));
         }
-        found.retain(|(_, risk)| !settings.accepted.contains(*risk));
+        found.retain(|(_, risk, _)| !settings.accepted.contains(*risk));
         found.dedup();
 
         let replicas: Vec<_> = servers(deployment)
@@ -30,13 +31,13 @@ impl Findings {
             .filter(|_| !settings.accepted.contains(Risk::Eviction))
             .collect();
 
-        let risks = found.iter().map(|(_, risk)| *risk);
+        let risks = found.iter().map(|(_, risk, _)| *risk);
         let risks = risks.chain(replicas.first().map(|_| Risk::Eviction));
         let accept = format!(
             "accept that with {}",
             settings.accepted.with(risks).setting()
         );
-        for (node, risk) in found {
+        for (node, risk, hides_policy) in found {
             let (summary, impact, fix) = match risk {
                 Risk::NoPrefix => (
                     "the prefix is unset or empty",
@@ -44,6 +45,11 @@ impl Findings {
                     "if the service has a prefix, set LOCK_PREFIX here too. If it has run without one, it must stay without one, so",
                 ),
                 Risk::NewPrefix => continue,
+                Risk::Eviction if hides_policy => (
+                    "it is refused, because its eviction policy cannot be read",
+                    "a new process does not use it",
+                    "permit +info, or confirm that maxmemory-policy is noeviction and",
+                ),
                 Risk::Eviction => (
                     "it is refused, because it evicts keys",
                     "a new process does not use it",

@@ -22,9 +22,9 @@ pub(super) async fn evicting(primary: &Server, slot: Option<u16>) -> Vec<String>
     let if_evicting = async |address: Address| {
         let limit = primary.config.connect_timeout();
         let memory = timeout(limit, read_memory(primary, &address)).await;
-        let mut risks = read_info(&memory.ok()??).risks(false);
-        let evicts = risks.any(|risk| risk == Risk::Eviction);
-        evicts.then(|| address.to_string())
+        let info = read_info(&memory.ok()??);
+        let evicts = info.risks(false).any(|risk| risk == Risk::Eviction);
+        (evicts && !info.hides_policy()).then(|| address.to_string())
     };
 
     let addresses = addresses(primary, slot).await.unwrap_or_default();

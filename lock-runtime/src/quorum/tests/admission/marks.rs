@@ -34,9 +34,10 @@ async fn a_late_response_counts() {
     let (passed, took) = world.pass_point(TTL, fault).await;
     passed.unwrap();
     assert_eq!(took, millis(600));
+    // One looks for an earlier marker, and one writes this call's.
     assert_eq!(
         world.count("card", |action| matches!(action, Action::Mark { .. })),
-        1
+        2
     );
 }
 

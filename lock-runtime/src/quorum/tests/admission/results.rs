@@ -75,7 +75,7 @@ async fn a_late_response_confirms_the_result_and_reduces_the_window() {
     assert_eq!(calls.join_all().await, [millis(600); 10]);
     assert!(world.locks.inner.quorum.is_congested(0, "pay"));
     sleep(millis(1000)).await;
-    assert_eq!(world.count("pay", |_| true), 20);
+    assert_eq!(world.count("pay", |_| true), 30);
     assert_eq!(world.unconfirmed(), 0);
     assert_eq!(world.locks.inner.quorum.unreleased(), 0);
 }
@@ -86,7 +86,7 @@ async fn the_wait_ends_after_one_ttl() {
     let calls = world.pay(1, millis(2000)).await;
     world.pause(TTL);
     sleep(millis(2000)).await;
-    assert_eq!(world.count("pay", |_| true), 2);
+    assert_eq!(world.count("pay", |_| true), 3);
     assert_eq!(calls.join_all().await, [millis(2000)]);
     assert_eq!(world.unconfirmed(), 1);
 }

@@ -127,7 +127,7 @@ macro_rules! with_operands {
             let twice = $sum * 2;
             assert_eq!(lease.key(), "6");
             assert!(lease.remaining() > Duration::from_secs(10));
-            assert!(lease.fence() > 0);
+            assert!(lease.fence().is_some());
             assert_eq!(twice, values.len());
             Ok(twice)
         }

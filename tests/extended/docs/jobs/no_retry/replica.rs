@@ -22,7 +22,7 @@ async fn send_mail(recipient: i64) -> anyhow::Result<()> {
 }
 
 /// 00:30 in Berlin is still the previous day in UTC.
-#[distributed_lock(key = "cron:mailing", ttl = "10s", cron = "30 0 * * *", zone = "Europe/Berlin", lease = lease, max_hold = "30d")]
+#[distributed_lock(key = "cron:early-mailing", ttl = "10s", cron = "30 0 * * *", zone = "Europe/Berlin", lease = lease, max_hold = "30d")]
 async fn early_mailing(db: PgPool) -> anyhow::Result<()> {
     mail_all(&db, lease).await
 }

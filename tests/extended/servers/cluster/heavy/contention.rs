@@ -58,11 +58,12 @@ impl Workload {
             let lease = request.acquire().await;
             let lease = lease.unwrap_or_else(|error| panic!("{name}: {error}"));
             let inside = self.record.enter(key, &name);
-            let before = self.fences[index].swap(lease.fence(), Ordering::SeqCst);
+            let before =
+                self.fences[index].swap(lease.fence().expect("it is fenced"), Ordering::SeqCst);
             assert!(
-                before < lease.fence(),
+                before < lease.fence().expect("it is fenced"),
                 "{key}: {} after {before}",
-                lease.fence()
+                lease.fence().expect("it is fenced")
             );
             match random.u8(..100) {
                 0 => sleep(SHORT_TTL / 3).await,
