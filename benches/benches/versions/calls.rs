@@ -1,4 +1,6 @@
 //! The calls that are measured. This file is compiled once for each version of the library.
+//!
+//! With `same-version`, both copies of a job or a payment share their key, which needs a `name`.
 
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
@@ -21,19 +23,18 @@ async fn handler(State(locks): State<LockManager>, Path(name): Path<String>) -> 
     Ok(())
 }
 
-#[distributed_lock(key = "job:{name}", ttl = "30s", wait = "10s", max_hold = "30d", tick = tick, on_busy = error, manager = locks, crate = runtime)]
+#[distributed_lock(key = "job:{name}", name = "job", ttl = "30s", wait = "10s", max_hold = "30d", tick = tick, on_busy = error, manager = locks, crate = runtime)]
 async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
     Ok(())
 }
 
-#[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "10s", remember = "24h", request = (), manager = locks, database = db, transaction = tx,
+#[distributed_lock(key = "pay:{key}", name = "pay", ttl = "30s", wait = "10s", remember = "24h", request = (), manager = locks, database = db, transaction = tx,
     crate = runtime)]
 async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64, Error> {
     let insert = sqlx::query_scalar("INSERT INTO ledger VALUES ($1) RETURNING payment");
     Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
 }
 
-// With `same-version`, both copies of this function share the template, which needs a `name`.
 #[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{key}", name = "debit", ignore = [locks, id], manager = locks,
     database = db, transaction = tx, crate = runtime)]
 async fn debit(
@@ -47,7 +48,7 @@ async fn debit(
     Ok(insert.bind(i64::from(id)).fetch_one(tx).await?)
 }
 
-#[distributed_lock(key = "result:{name}", ttl = "30s", wait = "10s", remember = "24h", request = (), on_cancel = stop, manager = locks, crate = runtime)]
+#[distributed_lock(key = "result:{name}", name = "result", ttl = "30s", wait = "10s", remember = "24h", request = (), on_cancel = stop, manager = locks, crate = runtime)]
 async fn remembered(locks: &LockManager, name: &str) -> Result<u32, Error> {
     Ok(0)
 }

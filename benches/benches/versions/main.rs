@@ -44,6 +44,7 @@ pub mod new {
 mod distance;
 mod several_keys;
 mod small_fleets;
+mod storage;
 #[path = "../../src/sale/workload.rs"]
 pub mod workload;
 
@@ -72,15 +73,19 @@ type Times = [Vec<Duration>; 2];
 struct Versions(old::calls::Version, new::calls::Version);
 
 impl Versions {
+    async fn time(&mut self, side: usize, call: Call) -> Result<Duration, Error> {
+        match side {
+            0 => self.0.time(call).await,
+            _ => self.1.time(call).await,
+        }
+    }
+
     /// The versions take turns, so that a slow moment of the machine affects both. Each is first equally often.
     async fn round(&mut self, call: Call) -> Result<Times, Error> {
         let mut times = Times::default();
         for side in [0, 1, 1, 0].into_iter().cycle().take(2 * TURNS_IN_A_ROUND) {
             for _ in 0..CALLS_IN_A_TURN {
-                times[side].push(match side {
-                    0 => self.0.time(call).await?,
-                    _ => self.1.time(call).await?,
-                });
+                times[side].push(self.time(side, call).await?);
             }
         }
         Ok(times)
@@ -155,6 +160,7 @@ async fn measure() -> Result<(), Error> {
     versions
         .print_row("replay of a payment", Call::Replay)
         .await?;
+    storage::measure(&mut versions, &postgres).await?;
     println!(
         "\n| bytes of its future, and of a waiting call | the commit | this version |\n|---|---|---|"
     );

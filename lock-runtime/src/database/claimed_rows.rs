@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{DatabaseError, Dialect, Session};
+use super::{DatabaseError, Dialect, Session, receipt};
 use crate::lease::LeaseInner;
 use crate::telemetry::{CALL_LINES, log};
 use crate::token::LockOwner;
@@ -23,6 +23,8 @@ pub(crate) struct Rows {
     /// The call's own first key, whose row stores the idempotency record.
     own_key: Arc<str>,
     owner: LockOwner,
+    /// How long the call's idempotency record will be kept.
+    record_ttl: Duration,
     /// The id of the table in which the rows were claimed.
     table: Vec<u8>,
 }
@@ -51,6 +53,7 @@ impl Rows {
                 .collect(),
             own_key: lease.options.first_key().prefixed(&lease.quorum.prefix),
             owner: lease.quorum.new_owner().map_err(failed)?,
+            record_ttl: receipt::ttl(&lease.options),
             table: Vec::new(),
         })
     }
@@ -81,14 +84,16 @@ impl Rows {
         let dialect = session.dialect();
         let mut response = Vec::new();
         let statements = dialect.statements(self.keys.len());
-        let millis =
-            idle_timeout.map(|timeout| timeout.as_millis().min(MAX_TIMEOUT_MILLIS).to_string());
+        let millis = idle_timeout.map(|timeout| {
+            let timeout = timeout.as_millis().min(MAX_TIMEOUT_MILLIS);
+            [timeout, self.record_ttl.as_millis()].map(|millis| millis.to_string())
+        });
         let claim = millis
             .as_ref()
             .map_or(statements.claim.as_str(), |_| &statements.hold);
         for keys in self.batches(dialect) {
             let mut parameters = vec![&*keys, self.owner(), self.own_key.as_bytes()];
-            parameters.extend(millis.as_deref().map(str::as_bytes));
+            parameters.extend(millis.iter().flatten().map(String::as_bytes));
             response.extend(session.query(claim, &parameters).await?.unwrap_or_default());
         }
         if idle_timeout.is_some() {

@@ -42,10 +42,22 @@ pub(super) struct Statements {
 impl Statements {
     fn postgres(keys: &str) -> Self {
         let claim = include_str!("sql/postgres/claim.sql");
-        let includes = [("{claim}", claim), ("{keys}", keys), POSTGRES_NOW];
+        let claim_ends = include_str!("sql/postgres/shared/claim_ends_ms.sql");
+        let includes = |record_ends| {
+            [
+                ("{claim}", claim),
+                ("{keys}", keys),
+                ("{claim_ends_ms}", claim_ends),
+                ("{record_ends_ms}", record_ends),
+                POSTGRES_NOW,
+            ]
+        };
+        let with_record = includes(include_str!("sql/postgres/shared/record_ends_ms.sql"));
+        // A claim that commits by itself may never get its record.
+        let includes = includes("NULL");
         Self {
             claim: expand(claim, &includes),
-            hold: expand(include_str!("sql/postgres/hold.sql"), &includes),
+            hold: expand(include_str!("sql/postgres/hold.sql"), &with_record),
             end: expand(include_str!("sql/postgres/end.sql"), &includes),
             begin_sweep: concat!(
                 postgres_begin_short!(),

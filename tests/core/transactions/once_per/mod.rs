@@ -10,6 +10,7 @@ mod renamed;
 mod results;
 mod shapes;
 mod without_redis;
+mod writes;
 
 use super::*;
 use futures_util::future::BoxFuture;

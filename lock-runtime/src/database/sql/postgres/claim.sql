@@ -6,15 +6,11 @@
 -- unexpired record. `end.sql` returns the table id too, which detects a body that has changed `search_path`.
 WITH claimed AS (
     INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms)
-    SELECT
-        decode(hex, 'hex'),
-        $2::bytea,
-        -- Keep the row for a week (168 hours), rounded up to the hour so that its index entry rarely changes.
-        ({now_ms} / 3600000 + 169) * 3600000
+    SELECT decode(hex, 'hex'), $2::bytea, GREATEST({claim_ends_ms}, {record_ends_ms})
     FROM {keys}
     ON CONFLICT (key) DO UPDATE SET
         owner = excluded.owner,
-        expires_ms = GREATEST(claim.expires_ms, excluded.expires_ms)
+        expires_ms = GREATEST(claim.expires_ms, {claim_ends_ms})
     RETURNING key, receipt, receipt_ends_ms - {now_ms} AS life
 )
 SELECT
