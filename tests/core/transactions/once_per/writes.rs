@@ -29,7 +29,7 @@ async fn only_a_claim_that_commits_with_its_record_has_the_final_expiry() {
 
     for (id, time) in [
         (1, 365 * 24 * HOUR),
-        (2, 200 * HOUR - Duration::from_secs(1)),
+        (2, Duration::from_secs(200 * 3600 - 1)),
     ] {
         let claimed = alone().scope(write(&db, id, time)).await.unwrap();
         let result = format!("write:{id}");
@@ -49,7 +49,7 @@ async fn only_a_claim_that_commits_with_its_record_has_the_final_expiry() {
         assert_eq!(row(&format!("account:{id}"), is_for_a_week), "t");
 
         // A retry does not extend the row.
-        alone().scope(write(&db, id, 2 * time)).await.unwrap();
+        alone().scope(write(&db, id, 365 * 24 * HOUR)).await.unwrap();
         assert_eq!(row(&result, "expires_ms"), claimed.to_string());
     }
 
