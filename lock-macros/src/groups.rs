@@ -110,3 +110,12 @@ fn changes_meaning(content: &TokenStream, next: Option<&TokenTree>) -> bool {
 pub(crate) fn is_punct(tree: &TokenTree, character: char) -> bool {
     matches!(tree, TokenTree::Punct(punct) if punct.as_char() == character)
 }
+
+/// Flattens `tokens` into strings, with a `(` marking the start of each group, whatever its delimiter.
+pub(crate) fn words(tokens: TokenStream) -> Vec<String> {
+    let of_tree = |tree| match tree {
+        TokenTree::Group(group) => [vec!["(".to_owned()], words(group.stream())].concat(),
+        tree => vec![tree.to_string()],
+    };
+    tokens.into_iter().flat_map(of_tree).collect()
+}

@@ -22,8 +22,15 @@ pub struct Registered {
     pub(crate) is_named: bool,
     /// Whether the function has the `manager` argument.
     pub(crate) has_manager: bool,
-    is_job: bool,
+    /// The functions with which it must not share its outline, if any.
+    peers: Option<Peers>,
     pub(crate) records: Records,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Peers {
+    Jobs,
+    Results,
 }
 
 /// Where a function records that its work is done.
@@ -53,7 +60,7 @@ impl Registered {
             inner_type: type_name::<Inner>,
             is_named: false,
             has_manager: false,
-            is_job: false,
+            peers: Some(Peers::Results),
             records: Records::OnNodes,
         }
     }
@@ -89,7 +96,14 @@ impl Registered {
     /// Records that the function is a job.
     #[must_use]
     pub const fn of_job(mut self) -> Self {
-        self.is_job = true;
+        self.peers = Some(Peers::Jobs);
+        self
+    }
+
+    /// Records that the key contains a constant, so that an equal outline proves no copy.
+    #[must_use]
+    pub const fn with_constant(mut self) -> Self {
+        self.peers = None;
         self
     }
 
@@ -136,7 +150,8 @@ pub(crate) fn functions() -> impl Iterator<Item = &'static Registered> {
 pub(crate) fn check_copies() -> Result<(), ConfigError> {
     let mut seen = HashMap::new();
     for function in inventory::iter::<Registered>() {
-        if let Some(other) = seen.insert((function.is_job, function.outline), function)
+        if let Some(peers) = function.peers
+            && let Some(other) = seen.insert((peers, function.outline), function)
             && !function.does_same_work_as(other)
         {
             let describe = |it: &Registered| format!("`{}` ({})", it.name, it.location);

@@ -23,7 +23,12 @@ pub(super) fn register(
         .name
         .is_some()
         .then(|| quote_spanned!(mixed=> .named()));
-    let job = options.is_job().then(|| quote_spanned!(mixed=> .of_job()));
+    // Only `once_per` is compared despite a constant, because a copied payment costs the most.
+    let kind = if options.once_per.is_none() && args.keys.interpolates_constant() {
+        Some(quote_spanned!(mixed=> .with_constant()))
+    } else {
+        options.is_job().then(|| quote_spanned!(mixed=> .of_job()))
+    };
     let manager = options
         .manager
         .as_ref()
@@ -41,7 +46,7 @@ pub(super) fn register(
             enum __LockInner {}
             const __LOCK_FUNCTION: #krate::__private::Registered =
                 #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #location)
-                    #named #job #manager #records;
+                    #named #kind #manager #records;
             #krate::__private::submit!(__LOCK_FUNCTION);
             &__LOCK_FUNCTION
         })

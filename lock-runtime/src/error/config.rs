@@ -51,8 +51,9 @@ pub enum ConfigError {
     #[error(
         "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run; \
          give the new function its own key. Deployed functions must keep their keys, or finished work is done again. \
-         If they do the same work, or both are deployed, give both the same `name`, \
-         after which a call does not run if the other has used its key",
+         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`, \
+         after which a call does not run if the other has used its key. If two jobs with different work have one fixed key, \
+         one of them is being skipped, and needs a new key",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

@@ -67,7 +67,7 @@ impl LeaseInner {
         self.has_seen_shutdown() && !self.jobs().all(Self::is_periodic)
     }
 
-    pub(super) fn has_seen_shutdown(&self) -> bool {
+    pub(crate) fn has_seen_shutdown(&self) -> bool {
         self.run.has_seen_shutdown.load(Ordering::Acquire)
     }
 

@@ -162,7 +162,7 @@ impl Processes {
 
     /// Returns the warnings about the processes that the command has not waited for. Call it before they are killed.
     pub(super) fn describe_leftovers(self) -> Vec<String> {
-        const REMEDY: &str = "let the command wait for them, as with `wait` at the end of a script";
+        const REMEDY: &str = "let the script `wait` for each by its process ID, which keeps its failure, or start a service with `setsid`";
         let (killed, spared) = if self.is_group_only {
             let all = self.in_session().into_iter();
             all.partition(|it| it.group == self.group)

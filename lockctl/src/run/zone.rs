@@ -37,7 +37,7 @@ pub(super) fn check_same_as_local(in_utc: &Cron) -> Result<(), Exit> {
                 |(source, zone): &(&str, TimeZone)| format!("{source} is {}", name(zone));
             let sources: Vec<_> = zones.iter().map(describe).collect();
             format!(
-                "the zone that its scheduler uses: {}. Debian's cron ignores both variables, and cronie follows CRON_TZ",
+                "the zone that its scheduler uses: {}. Debian's cron ignores TZ and CRON_TZ, whereas cronie follows CRON_TZ",
                 sources.join(", ")
             )
         }
@@ -55,6 +55,7 @@ pub(super) fn check_same_as_local(in_utc: &Cron) -> Result<(), Exit> {
 fn scheduler_zones() -> Vec<(&'static str, TimeZone)> {
     let cron = env::var("CRON_TZ").ok();
     let cron = cron.and_then(|name| {
+        let name = name.trim_start_matches(':').to_owned();
         TimeZone::get(&name)
             .or_else(|_| TimeZone::posix(&name))
             .ok()

@@ -172,6 +172,7 @@ async fn another_replica_continues_a_periodic_job_at_once() {
 
     sleep(2 * MINUTE).await;
     assert_eq!(ITEMS.get(), 100);
+    assert_eq!(logged("unknown"), [""; 0]);
     assert_eq!(logged("job stopped for a shutdown, so another").len(), 1);
     assert_eq!(logged("ERROR"), [""; 0]);
 }

@@ -35,7 +35,7 @@ async fn so_does_the_copied_key_of_a_job_or_of_a_result_in_redis() {
 }
 
 #[tokio::test]
-async fn a_shared_lock_a_shared_name_and_a_template_without_text_are_no_copies() {
+async fn a_shared_lock_a_shared_name_a_constant_and_a_template_without_text_are_no_copies() {
     #[distributed_lock(key = "shared", every = "1h", max_hold = "1m", name = "shared")]
     async fn hourly() {}
     #[distributed_lock(key = "shared", cron = "@daily", max_hold = "1m", name = "shared")]
@@ -51,7 +51,28 @@ async fn a_shared_lock_a_shared_name_and_a_template_without_text_are_no_copies()
     #[distributed_lock(key = "{a}:{b}", every = "1h", max_hold = "1m")]
     async fn other(a: u8, b: u8) {}
 
-    let _ = (hourly, daily, by_an_admin, one, other);
+    const ORDERS: &str = "orders";
+    const USERS: &str = "users";
+    #[distributed_lock(key = "sync:{ORDERS}", every = "1h", max_hold = "1m")]
+    async fn orders() {}
+    #[distributed_lock(key = "sync:{USERS}", every = "1h", max_hold = "1m")]
+    async fn users() {}
+    #[distributed_lock(key = format!("sync:{}", "carts"), every = "1h", max_hold = "1m")]
+    async fn carts() {}
+    #[distributed_lock(key = "sync:{tenant}", every = "1h", max_hold = "1m")]
+    async fn tenant(tenant: u8) {}
+
+    let _ = (
+        hourly,
+        daily,
+        by_an_admin,
+        one,
+        other,
+        orders,
+        users,
+        carts,
+        tenant,
+    );
     LockManager::in_memory()
         .scope(with_a_result())
         .await

@@ -8,7 +8,7 @@ async fn pay(db: PgPool, id: u32) -> Result<i64, Error> {
     book(tx, "account", &id.to_string()).await
 }
 
-#[distributed_lock(key = "card:{id}", ttl = "30s", remember = "1h", request = (), database = db, lease = lease)]
+#[distributed_lock(key = "inside-card:{id}", ttl = "30s", remember = "1h", request = (), database = db, lease = lease)]
 async fn charge(db: PgPool, id: u32, answer: u32) -> Result<u32, Error> {
     lease.point_of_no_return().await?;
     Ok(answer)

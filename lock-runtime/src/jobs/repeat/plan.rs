@@ -194,7 +194,12 @@ impl Plan {
                 let inner = lease.inner_jobs.unfinished();
                 let inner =
                     inner.map(|name| format!("the job `{name}` inside it has not finished"));
-                let error = failure.or(inner.as_deref()).unwrap_or("unknown");
+                let otherwise = if lease.has_seen_shutdown() {
+                    "none"
+                } else {
+                    "unknown"
+                };
+                let error = failure.or(inner.as_deref()).unwrap_or(otherwise);
                 self.record_failure(report, lease, schedule, attempts, error)
             }
             (Ok((_, last)), Schedule::Every(every)) => {

@@ -49,7 +49,10 @@ async fn only_a_claim_that_commits_with_its_record_has_the_final_expiry() {
         assert_eq!(row(&format!("account:{id}"), is_for_a_week), "t");
 
         // A retry does not extend the row.
-        alone().scope(write(&db, id, 365 * 24 * HOUR)).await.unwrap();
+        alone()
+            .scope(write(&db, id, 365 * 24 * HOUR))
+            .await
+            .unwrap();
         assert_eq!(row(&result, "expires_ms"), claimed.to_string());
     }
 
