@@ -105,7 +105,7 @@ async fn outcome(response: Response, payment: &Payment) -> Result<Outcome> {
     let (Some(charge), Some(cents)) = (charged.charge, charged.cents) else {
         bail!("the provider's response lacks the charge or its amount");
     };
-    // The charge may come from an earlier version of this recipe, whose marker did not reject a different amount.
+    // The provider can hold a charge for another amount under this key.
     ensure!(cents == payment.cents, OtherOrder);
     Ok(Outcome::Charge(charge))
 }

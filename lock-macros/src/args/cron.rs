@@ -1,8 +1,5 @@
 //! Parses `cron`, `zone` and `catch_up`. Literals are validated at compile time, by the same rules as in the runtime.
 
-#[cfg(feature = "cron")]
-mod syntax;
-
 use std::time::Duration;
 
 use syn::{Error, Expr, Result};
@@ -30,14 +27,14 @@ fn literal_error(text: &str) -> Option<String> {
     if crate::duration::parse(text).is_ok() {
         return Some(format!("{text:?} is a period: write `every = {text:?}`"));
     }
-    let reason = syntax::read(text).err()?;
+    let reason = lock_cron::read(text).err()?;
     Some(format!("invalid cron expression: {reason}"))
 }
 
 pub(super) fn zone(value: Expr) -> Result<Expr> {
     #[cfg(feature = "cron")]
     if let Some(name) = string(&value)
-        && syntax::zone(&name.value()).is_err()
+        && lock_cron::zone(&name.value()).is_err()
     {
         let problem = "unknown time zone: use an IANA name, as in `zone = \"Europe/Berlin\"`";
         return Err(Error::new_spanned(value, problem));

@@ -1,10 +1,11 @@
 //! Rejects calls on the body's lease that its arguments do not support.
 
-use proc_macro2::{Ident, TokenStream, TokenTree};
+use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use syn::parse::Parser;
 use syn::visit::Visit;
 use syn::{Block, Error, PatIdent};
 
+use super::places::places_in;
 use crate::args::{Args, Options};
 use crate::groups::is_punct;
 use crate::item::Function;
@@ -18,7 +19,7 @@ pub(super) fn check_fence(options: &Options, function: &Function) -> syn::Result
     };
     match find_call(lease, "fence", body.clone()) {
         Some(method) if !is_shadowed(lease, body) => Err(Error::new(
-            method.span(),
+            method,
             "without a fencing token, `fence` returns `None` to every holder: add `fenced = true`",
         )),
         _ => Ok(()),
@@ -46,29 +47,13 @@ pub(super) fn check_point_of_no_return(args: &Args, function: &Function) -> syn:
         .lease
         .as_ref()
         .and_then(|lease| find_call(lease, "point_of_no_return", function.body.block().stream()));
-    call.map_or(Ok(()), |method| {
-        Err(syn::Error::new(method.span(), problem))
-    })
+    call.map_or(Ok(()), |method| Err(syn::Error::new(method, problem)))
 }
 
 /// Finds `lease.method` at any depth, including the arguments of a macro. A field such as `self.lease` does not count.
-fn find_call(lease: &Ident, method: &str, tokens: TokenStream) -> Option<Ident> {
-    let trees: Vec<_> = tokens.into_iter().collect();
-    (0..trees.len()).find_map(|at| match &trees[at..] {
-        [TokenTree::Group(group), ..] => find_call(lease, method, group.stream()),
-        [TokenTree::Ident(name), dot, TokenTree::Ident(called), ..]
-            if name == lease && is_punct(dot, '.') && called == method =>
-        {
-            // Two dots are a range.
-            let dots = trees[..at]
-                .iter()
-                .rev()
-                .take_while(|tree| is_punct(tree, '.'));
-            let is_field = dots.count() == 1;
-            (!is_field).then(|| called.clone())
-        }
-        _ => None,
-    })
+fn find_call(lease: &Ident, method: &str, tokens: TokenStream) -> Option<Span> {
+    let places = places_in(tokens, lease);
+    places.iter().find_map(|place| place.first_member(method))
 }
 
 /// Whether a pattern in the body may bind this name.

@@ -1,6 +1,6 @@
 //! Finds the variables that some tokens mention, each with the fields that follow it.
 
-use proc_macro2::{Delimiter, Ident, Spacing, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, Ident, Spacing, Span, TokenStream, TokenTree};
 use syn::ext::IdentExt;
 
 use crate::groups::is_punct;
@@ -31,6 +31,7 @@ pub(super) struct Place {
 struct Member {
     name: String,
     is_method: bool,
+    position: Span,
 }
 
 impl PartialEq for Member {
@@ -56,6 +57,12 @@ impl Place {
             variable: self.variable.clone(),
             fields: self.fields.iter().take(length).cloned().collect(),
         }
+    }
+
+    /// Returns the position of the first field or method, if it has this name.
+    pub(super) fn first_member(&self, name: &str) -> Option<Span> {
+        let first = self.fields.first().filter(|it| it.name == name);
+        first.map(|it| it.position)
     }
 
     /// Whether no field or method follows the variable.
@@ -115,6 +122,7 @@ fn fields(mut rest: &[TokenTree]) -> Vec<Member> {
                     fields.extend(name.split('.').map(|name| Member {
                         name: name.to_owned(),
                         is_method: is_call,
+                        position: member.span(),
                     }));
                 }
                 after

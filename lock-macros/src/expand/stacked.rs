@@ -5,6 +5,7 @@ use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::{Error, Result};
 
 use crate::args::Options;
+use crate::groups::words;
 
 /// What the attributes above this one do.
 #[derive(Clone, Copy, Default)]
@@ -62,8 +63,5 @@ fn is_name(tree: &TokenTree, name: &str) -> bool {
 }
 
 fn contains(tokens: TokenStream, name: &str) -> bool {
-    tokens.into_iter().any(|tree| match tree {
-        TokenTree::Group(group) => contains(group.stream(), name),
-        tree => is_name(&tree, name),
-    })
+    words(tokens).iter().any(|word| word == name)
 }

@@ -1,11 +1,12 @@
 //! Warns about misuses of `transaction` that still compile. A procedural macro cannot emit warnings on stable Rust, so
 //! this module generates code that triggers compiler lints.
 
-use proc_macro2::{Ident, Span, TokenStream, TokenTree};
+use proc_macro2::{Ident, Span, TokenStream};
 use quote::quote_spanned;
 use syn::ext::IdentExt;
 
 use crate::args::Options;
+use crate::groups::words;
 
 /// Generates the statements that trigger the warnings. They go at the start of the body, after the transaction's
 /// binding.
@@ -14,8 +15,7 @@ pub(super) fn warnings(options: &Options, body: &TokenStream) -> TokenStream {
         return TokenStream::new();
     };
     let mut warnings = TokenStream::new();
-    let mut all = Vec::new();
-    flatten(body.clone(), &mut all);
+    let all = words(body.clone());
     // Each attribute above this one has already expanded to a `Guard` in the body. Semaphores are exempt from the
     // warning.
     if count(&all, &["__private", ":", ":", "Guard"]) > count(&all, &[".", "permits", "("]) {
@@ -45,18 +45,6 @@ fn deprecation(kind: &str, note: &str, position: Span) -> TokenStream {
             #[deprecated(note = #note)]
             fn #declared() {}
             #used();
-        }
-    }
-}
-
-/// Flattens `tokens` into strings, with a `(` marking the start of each group, whatever its delimiter.
-fn flatten(tokens: TokenStream, all: &mut Vec<String>) {
-    for tree in tokens {
-        if let TokenTree::Group(group) = tree {
-            all.push("(".to_owned());
-            flatten(group.stream(), all);
-        } else {
-            all.push(tree.to_string());
         }
     }
 }

@@ -11,18 +11,13 @@
 mod abandoned;
 mod body;
 mod builder;
+pub(crate) mod by_type;
 mod database_outage;
 mod dropped;
-mod error_sources;
-#[cfg(feature = "macros")]
-pub(crate) mod extractor;
-mod failure;
-pub(crate) mod fallback;
 #[cfg(feature = "macros")]
 mod handler;
 #[cfg(feature = "axum")]
 mod http;
-pub(crate) mod nested_result;
 #[cfg(feature = "remember")]
 pub(crate) mod once_per;
 pub(crate) mod outcome;
@@ -31,7 +26,6 @@ mod report;
 mod request_hash;
 mod shared_keys;
 mod start;
-pub(crate) mod success;
 mod task;
 
 use std::pin::{Pin, pin};
@@ -60,8 +54,8 @@ pub use builder::Finish;
 #[cfg(feature = "remember")]
 pub use builder::remember::{DatabaseRequest, Remember, Remembered, Stop};
 pub use builder::transaction::TransactionRequest;
-pub use error_sources::ErrorSources;
-pub use failure::{ErrorText, Returned};
+pub use by_type::error_sources::ErrorSources;
+pub use by_type::failure::{ErrorText, Returned};
 
 /// Holds a body's result while the lock is being released. If the result is not `Send`, the compiler error names this
 /// type.
@@ -262,12 +256,9 @@ impl Guard {
             self.run(body).await
         };
         let lease = self.lease().shared();
+        let has_failed = output.is_ok() && !self.judge(&mut output, is_success);
         let ended = match &output {
-            Ok(output) if !is_success(output) => Ended::Failed,
-            Ok(_) if lease.may_have_stopped_early() => {
-                output = Err(self.early_stop_error());
-                Ended::Failed
-            }
+            _ if has_failed => Ended::Failed,
             Ok(succeeded) if !S::COMMITS => Ended::Succeeded(value.write(succeeded, &lease)),
             Ok(succeeded) => match lease.begin_commit(S::ROLLS_BACK) {
                 Ok(()) => Ended::Succeeded(value.write(succeeded, &lease)),
@@ -392,18 +383,14 @@ impl Guard {
     pub fn judge<T>(&self, outcome: &mut Result<T, LockError>, is_success: fn(&T) -> bool) -> bool {
         let has_succeeded = outcome.as_ref().is_ok_and(is_success);
         if has_succeeded && self.lease().inner().may_have_stopped_early() {
-            *outcome = Err(self.early_stop_error());
+            *outcome = Err(LockError::ShuttingDown {
+                key: self.request.options.first_key(),
+                elapsed: Duration::ZERO,
+                has_started: true,
+            });
             return false;
         }
         has_succeeded
-    }
-
-    fn early_stop_error(&self) -> LockError {
-        LockError::ShuttingDown {
-            key: self.request.options.first_key(),
-            elapsed: Duration::ZERO,
-            has_started: true,
-        }
     }
 
     /// Records the outcome and releases a plain lock or a job's lock (steps 4 and 5).

@@ -6,6 +6,24 @@ use std::time::Duration;
 use super::{LockError, NodeVote};
 use crate::key::LockKey;
 
+/// How a reason begins if it continues the words ``lock `key` ``. A message links any other with "is not available".
+const VERBS: [&str; 10] = [
+    "did not pass its point of no return",
+    "has a result that ",
+    "has no confirmed ",
+    "has no mark, ",
+    "may stay in doubt, ",
+    "may still be in doubt, ",
+    "not acquired",
+    "not listed: ",
+    "not renewed by ",
+    "was not cleared: ",
+];
+
+pub(super) fn has_verb(reason: &str) -> bool {
+    VERBS.iter().any(|verb| reason.starts_with(verb))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NoQuorumCause {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::redact::can_follow_key;
+use super::cause::has_verb;
 use super::{AlreadyInstalled, ConfigError, Listed, LockError, NodeVote, ReleaseError};
 use crate::key::LockKey;
 use crate::util::fmt::{Escaped, HumanDuration, Rounded};
@@ -94,14 +94,14 @@ impl LockError {
                 write!(f, "the database for {lock} is not available: {reason}")
             }
             Self::RolledBack { reason, .. } => {
-                write!(f, "the transaction of {lock} was rolled back: {reason}")
+                write!(f, "the transaction under {lock} was rolled back: {reason}")
             }
             Self::TransactionRefused { reason, .. } => {
-                write!(f, "the transaction of {lock} cannot commit: {reason}")
+                write!(f, "the transaction under {lock} cannot commit: {reason}")
             }
             Self::CommitUnknown { reason, .. } => write!(
                 f,
-                "the commit of {lock} has no answer, and may have succeeded: {reason}"
+                "the commit under {lock} has no answer, and may have succeeded: {reason}"
             ),
             Self::NotConfigured { reason } => write!(f, "no lock manager is installed: {reason}"),
         }
@@ -200,7 +200,7 @@ impl Subject<'_> {
         reason: &str,
         votes: &[NodeVote],
     ) -> fmt::Result {
-        let link = if can_follow_key(reason) {
+        let link = if has_verb(reason) {
             ""
         } else {
             "is not available: "

@@ -4,7 +4,6 @@
 mod extract;
 #[cfg(test)]
 mod tests;
-pub(crate) mod unused;
 
 use std::fmt;
 use std::str::FromStr;

@@ -31,6 +31,54 @@ impl Risk {
     }
 }
 
+/// Why a server can grant a held lock again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hazard {
+    Evicts,
+    HidesPolicy,
+    HidesRestarts,
+}
+
+impl Hazard {
+    pub(crate) fn risk(self) -> Risk {
+        match self {
+            Self::Evicts | Self::HidesPolicy => Risk::Eviction,
+            Self::HidesRestarts => Risk::Restarts,
+        }
+    }
+
+    /// Returns the cause, its consequence and the remedy.
+    pub(crate) fn texts(self) -> [&'static str; 3] {
+        match self {
+            Self::Evicts => [
+                "it evicts keys when its memory is full",
+                "a lock can have two holders and a job can run again",
+                "use a Redis that holds no cache, with maxmemory-policy noeviction",
+            ],
+            Self::HidesPolicy => [
+                "its eviction policy cannot be read",
+                "it may delete a held lock or a job's last run",
+                "permit +info",
+            ],
+            Self::HidesRestarts => [
+                "its INFO is forbidden or does not show restarts",
+                "it can grant a held lock again",
+                "permit +info",
+            ],
+        }
+    }
+
+    /// Returns the alternative to the remedies of these hazards, which is `setting`.
+    pub(crate) fn acceptance(hazards: &[Self], setting: &str) -> String {
+        let first = if hazards.contains(&Self::HidesPolicy) {
+            "confirm that maxmemory-policy is noeviction and "
+        } else {
+            ""
+        };
+        format!("{first}accept that with {setting}")
+    }
+}
+
 /// The risks that a manager accepts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Risks {

@@ -1,6 +1,6 @@
 //! Decides from the signature whether the body of a function with `once_per` borrows from its caller.
 //!
-//! A body that can run in its own task must keep doing so, because its users rely on it to finish after a disconnect. A
+//! A body runs in its own task whenever it can, so that it finishes after a disconnect. A
 //! doubtful parameter therefore counts as owned, and the compiler rejects it if that is wrong.
 
 use proc_macro2::{TokenStream, TokenTree};

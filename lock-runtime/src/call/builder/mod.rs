@@ -11,8 +11,8 @@ pub(super) mod transaction;
 use std::pin::pin;
 use std::sync::Arc;
 
+use super::by_type::success::{Fallible, JobResult};
 use super::outcome::{Nodes, Ran};
-use super::success::{Fallible, JobResult};
 use super::{Guard, running_lease};
 use crate::error::LockError;
 use crate::jobs::Once;

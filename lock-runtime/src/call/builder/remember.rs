@@ -8,11 +8,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Finish;
+use crate::call::by_type::success::JobResult;
 use crate::call::outcome::codec::Storable;
 use crate::call::outcome::table::results_in;
 use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
 use crate::call::request_hash;
-use crate::call::success::JobResult;
 use crate::call::{Guard, running_lease};
 use crate::database::SharedDatabase;
 use crate::error::LockError;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::Finish;
+use crate::call::by_type::success::JobResult;
 use crate::call::outcome::transaction::{Lent, Transaction, transaction_in};
 use crate::call::outcome::{Begun, Encode, Ran};
-use crate::call::success::JobResult;
 use crate::call::{Guard, running_lease};
 use crate::database::{Database, Isolation, Session};
 use crate::error::LockError;

@@ -1,13 +1,10 @@
 //! The return types that `once_per` accepts, and their codecs.
 
-use std::marker::PhantomData;
-use std::ops::Deref;
-
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
-use crate::call::outcome::codec::{Codec, Form, is_same_variant};
+use crate::call::outcome::codec::{Codec, Form};
 
 /// The return type of a function with `once_per`.
 #[diagnostic::on_unimplemented(
@@ -128,85 +125,3 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         seq tuple tuple_struct map struct identifier ignored_any
     }
 }
-
-/// Finds a stored `bool` or `Option` at compile time. Method lookup follows `Deref` only for other types.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct ValueOf<T>(PhantomData<T>);
-
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct BoolOrOption;
-
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct OtherValue;
-
-impl<T> ValueOf<T> {
-    /// Stands for the type that a codec stores.
-    #[must_use]
-    pub fn new<W>(_: &Codec<W, T>) -> Self {
-        Self(PhantomData)
-    }
-}
-
-impl ValueOf<bool> {
-    /// Returns a type that [`check_value`] rejects.
-    #[must_use]
-    pub fn __lock_kind(&self) -> BoolOrOption {
-        BoolOrOption
-    }
-}
-
-impl<T> ValueOf<Option<T>> {
-    /// Returns a type that [`check_value`] rejects.
-    #[must_use]
-    pub fn __lock_kind(&self) -> BoolOrOption {
-        BoolOrOption
-    }
-}
-
-impl<T, D> ValueOf<Result<T, D>> {
-    /// Makes the codec compare the variants inside the `Result`, which generic code cannot reach.
-    #[must_use]
-    pub fn __lock_with_variants<W>(&self, codec: Codec<W, Result<T, D>>) -> Codec<W, Result<T, D>> {
-        codec.comparing(|one, other| match (one, other) {
-            (Ok(one), Ok(other)) => is_same_variant(one, other),
-            (Err(one), Err(other)) => is_same_variant(one, other),
-            _ => false,
-        })
-    }
-}
-
-impl<T> Deref for ValueOf<T> {
-    type Target = OtherValue;
-
-    fn deref(&self) -> &OtherValue {
-        &OtherValue
-    }
-}
-
-#[allow(clippy::unused_self, reason = "only methods are found through `Deref`")]
-impl OtherValue {
-    pub fn __lock_kind(&self) -> Self {
-        Self
-    }
-
-    pub fn __lock_with_variants<C>(&self, codec: C) -> C {
-        codec
-    }
-}
-
-#[diagnostic::on_unimplemented(
-    message = "with `once_per`, `Ok` cannot contain a `bool` or an `Option`",
-    label = "`Ok(false)` and `Ok(None)` look like refusals, but would commit the body's writes",
-    note = "to roll the writes back, refuse with `Err`, or return `Result<Result<T, D>, E>` if the refusal is final",
-    note = "to commit them, return an enum or a struct"
-)]
-pub trait Unambiguous {}
-
-#[diagnostic::do_not_recommend]
-impl Unambiguous for OtherValue {}
-
-/// Compiles only for the kind of a value that is neither a `bool` nor an `Option`.
-pub fn check_value(_: impl Unambiguous) {}

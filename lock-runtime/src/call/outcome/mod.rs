@@ -182,7 +182,18 @@ impl NotRun {
     pub(super) fn new(not_acquired: NotAcquired, options: &LockOptions) -> Self {
         match not_acquired {
             NotAcquired::Done(StoredValue::Result(result)) => Self::Stored(result.content),
-            other => Self::Error(other.into_error(&options.first_key())),
+            other => {
+                let mut error = other.into_error(&options.first_key());
+                // An outage is reported for the user's lock, and not for the result key.
+                if let LockError::NoQuorum { key, .. } = &mut error
+                    && options.remember.is_some()
+                    && *key == options.first_key()
+                    && let Some(lock) = options.keys.iter().find(|it| *it != key)
+                {
+                    *key = lock.clone();
+                }
+                Self::Error(error)
+            }
         }
     }
 

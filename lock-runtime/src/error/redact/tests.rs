@@ -7,67 +7,56 @@ use super::without_keys;
 use crate::error::{LockError, ReleaseError};
 use crate::key::LockKey;
 
-fn errors(key: &LockKey) -> Vec<String> {
-    let (time, reason) = (Duration::ZERO, || Arc::from("the end"));
-    let key = || key.clone();
-    let errors = [
-        LockError::busy(&key(), time, Vec::new()),
-        LockError::NotDue {
-            key: key(),
-            due_in: time,
-        },
-        LockError::no_quorum(&key(), "not acquired: the end", Vec::new()),
-        LockError::no_quorum(&key(), "any other reason", Vec::new()),
-        LockError::Lost {
-            key: key(),
+/// Returns the example after this one. The `match` makes a new variant need its own.
+fn next(error: &LockError, key: LockKey) -> Option<LockError> {
+    let (time, reason) = (Duration::ZERO, Arc::from("the end"));
+    Some(match error {
+        LockError::Busy { .. } => LockError::NotDue { key, due_in: time },
+        LockError::NotDue { .. } => LockError::no_quorum(&key, reason, Vec::new()),
+        LockError::NoQuorum { .. } => LockError::Lost {
+            key,
             elapsed: time,
-            reason: reason(),
+            reason,
             votes: Vec::new(),
         },
-        LockError::AlreadyHeld {
-            key: key(),
-            by: "pay",
-        },
-        LockError::invalid_key(&key(), "the end"),
-        LockError::InvalidTtl {
+        LockError::Lost { .. } => LockError::AlreadyHeld { key, by: "pay" },
+        LockError::AlreadyHeld { .. } => LockError::invalid_key(&key, &reason),
+        LockError::InvalidKey { .. } => LockError::InvalidTtl {
             setting: "hold_at_least",
-            key: key(),
-            reason: reason(),
+            key,
+            reason,
         },
-        LockError::InvalidTick {
-            key: key(),
-            reason: reason(),
+        LockError::InvalidTtl { .. } => LockError::InvalidTick { key, reason },
+        LockError::InvalidTick { .. } => LockError::invalid_call(&key, reason),
+        LockError::InvalidCall { .. } => LockError::Conflict { key },
+        LockError::Conflict { .. } => LockError::NodesFull { key },
+        LockError::NodesFull { .. } => LockError::Unreadable { key, reason },
+        LockError::Unreadable { .. } => LockError::shutting_down(&key),
+        LockError::ShuttingDown {
+            has_started: false, ..
+        } => LockError::ShuttingDown {
+            key,
+            elapsed: time,
+            has_started: true,
         },
-        LockError::invalid_call(&key(), reason()),
-        LockError::Conflict { key: key() },
-        LockError::NodesFull { key: key() },
-        LockError::Unreadable {
-            key: key(),
-            reason: reason(),
-        },
-        LockError::shutting_down(&key()),
-        LockError::overloaded(&key(), reason()),
-        LockError::InDoubt {
-            key: key(),
-            age: time,
-        },
-        LockError::DatabaseDown {
-            key: key(),
-            reason: reason(),
-        },
-        LockError::RolledBack {
-            key: key(),
-            reason: reason(),
-        },
-        LockError::TransactionRefused {
-            key: key(),
-            reason: reason(),
-        },
-        LockError::CommitUnknown {
-            key: key(),
-            reason: reason(),
-        },
-    ];
+        LockError::ShuttingDown { .. } => LockError::overloaded(&key, reason),
+        LockError::Overloaded { .. } => LockError::InDoubt { key, age: time },
+        LockError::InDoubt { .. } => LockError::DatabaseDown { key, reason },
+        LockError::DatabaseDown { .. } => LockError::RolledBack { key, reason },
+        LockError::RolledBack { .. } => LockError::TransactionRefused { key, reason },
+        LockError::TransactionRefused { .. } => LockError::CommitUnknown { key, reason },
+        // A real job provides `AlreadyDone`, and `NotConfigured` has no key.
+        LockError::CommitUnknown { .. }
+        | LockError::AlreadyDone { .. }
+        | LockError::NotConfigured { .. } => return None,
+    })
+}
+
+fn errors(key: &LockKey) -> Vec<String> {
+    let key = || key.clone();
+    let first = LockError::busy(&key(), Duration::ZERO, Vec::new());
+    let with_verb = LockError::no_quorum(&key(), "not listed: the end", Vec::new());
+    let errors = std::iter::successors(Some(first), |error| next(error, key())).chain([with_verb]);
     let of_releases = [
         ReleaseError::Expired { key: key() },
         ReleaseError::NotOwner {
@@ -79,7 +68,7 @@ fn errors(key: &LockKey) -> Vec<String> {
             votes: Vec::new(),
         },
     ];
-    let errors = errors.iter().map(ToString::to_string);
+    let errors = errors.map(|error| error.to_string());
     errors
         .chain(of_releases.iter().map(ToString::to_string))
         .collect()

@@ -1,7 +1,6 @@
 //! Cron expressions. `croner` and `jiff` compute the due times.
 
 mod request;
-mod syntax;
 
 use std::fmt;
 use std::str::FromStr;
@@ -67,7 +66,7 @@ impl Cron {
     /// Returns an error unless `name` is an IANA time zone, such as `Europe/Berlin`.
     pub fn zone(self, name: &str) -> Result<Self, CronError> {
         Ok(Self {
-            zone: syntax::zone(name).map_err(CronError)?,
+            zone: lock_cron::zone(name).map_err(CronError)?,
             has_own_zone: false,
             ..self
         })
@@ -128,7 +127,7 @@ impl FromStr for Cron {
     type Err = CronError;
 
     fn from_str(text: &str) -> Result<Self, CronError> {
-        let (pattern, zone) = syntax::read(text)
+        let (pattern, zone) = lock_cron::read(text)
             .map_err(|reason| CronError(format!("invalid cron expression {text:?}: {reason}")))?;
         Ok(Self {
             pattern: Arc::new(pattern),

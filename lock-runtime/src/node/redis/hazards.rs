@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::config::ServerConfig;
-use super::info::{Info, read_info};
+use super::info::read_info;
 use super::server::Server;
 use crate::node::connect_error::{ConnectError, DownCause};
-use crate::node::risks::Risk;
+use crate::node::risks::{Hazard, Risk};
 use crate::telemetry::{log_or_print, report};
 
 /// How often a connected server's memory settings are read, because they can change without a new connection.
@@ -24,8 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Hazards {
     was_used: bool,
-    /// The server's risks that the operator has not accepted.
-    known: Vec<Risk>,
+    /// The server's hazards that the operator has not accepted.
+    known: Vec<Hazard>,
     /// The `INFO` sections of the last handshake, apart from `memory`.
     info: String,
     shows_memory: bool,
@@ -41,13 +41,13 @@ impl Hazards {
     ) -> Result<(), ConnectError> {
         info.clone_into(&mut self.info);
         self.shows_memory = !memory.is_empty();
-        let (info, risks) = self.find(config, memory);
+        let hazards = self.find(config, memory);
         self.was_used |= config.was_used.load(Ordering::Relaxed);
-        if !self.was_used && !risks.is_empty() {
-            return Err(DownCause::Unsafe.because(explain(config, &info, &risks)));
+        if !self.was_used && !hazards.is_empty() {
+            return Err(DownCause::Unsafe.because(explain(config, &hazards)));
         }
         self.was_used = true;
-        self.log_change(config, &info, risks);
+        self.log_change(config, hazards);
         Ok(())
     }
 
@@ -62,22 +62,22 @@ impl Hazards {
             if let Ok(memory) = server.send(redis::cmd("INFO").arg("memory")).await
                 && let Ok(memory) = redis::from_redis_value::<String>(memory)
             {
-                let (info, risks) = self.find(config, &memory);
-                self.log_change(config, &info, risks);
+                self.log_change(config, self.find(config, &memory));
             }
         }
     }
 
-    fn find(&self, config: &ServerConfig, memory: &str) -> (Info, Vec<Risk>) {
+    fn find(&self, config: &ServerConfig, memory: &str) -> Vec<Hazard> {
         let info = read_info(&format!("{}\n{memory}", self.info));
-        let risks = info.risks(config.max_ttl.is_some());
-        let risks = risks.filter(|risk| !config.accepted.contains(*risk));
-        (info, risks.collect())
+        let hazards = info.hazards(config.max_ttl.is_some());
+        hazards
+            .filter(|it| !config.accepted.contains(it.risk()))
+            .collect()
     }
 
-    fn log_change(&mut self, config: &ServerConfig, info: &Info, risks: Vec<Risk>) {
-        if risks.iter().any(|risk| !self.known.contains(risk)) {
-            let (node, reason) = (Arc::clone(&config.name), explain(config, info, &risks));
+    fn log_change(&mut self, config: &ServerConfig, hazards: Vec<Hazard>) {
+        if hazards.iter().any(|it| !self.known.contains(it)) {
+            let (node, reason) = (Arc::clone(&config.name), explain(config, &hazards));
             report(move || {
                 let (node, reason) = (&*node, &*reason);
                 log_or_print!(
@@ -88,32 +88,17 @@ impl Hazards {
                 );
             });
         }
-        self.known = risks;
+        self.known = hazards;
     }
 }
 
-fn explain(config: &ServerConfig, info: &Info, risks: &[Risk]) -> String {
-    let reason = |risk: &Risk| match risk {
-        Risk::Eviction if info.hides_policy() => {
-            "its eviction policy cannot be read, so it may delete a held lock or a job's last run; permit +info"
-        }
-        Risk::Eviction => {
-            "it evicts keys when its memory is full, so a lock can have two holders and a job can run again; use a Redis that holds no cache, with maxmemory-policy noeviction"
-        }
-        _ => {
-            "its INFO is forbidden or does not show restarts, so it can grant a held lock again; permit +info"
-        }
+fn explain(config: &ServerConfig, hazards: &[Hazard]) -> String {
+    let reason = |hazard: &Hazard| {
+        let [cause, consequence, remedy] = hazard.texts();
+        format!("{cause}, so {consequence}; {remedy}")
     };
-    let reasons: Vec<_> = risks.iter().map(reason).collect();
-    let accepted = config.accepted.with(risks.iter().copied());
-    let first = if risks.contains(&Risk::Eviction) && info.hides_policy() {
-        "confirm that maxmemory-policy is noeviction and "
-    } else {
-        ""
-    };
-    format!(
-        "{}, or {first}accept that with {}",
-        reasons.join("; also, "),
-        accepted.setting()
-    )
+    let reasons: Vec<_> = hazards.iter().map(reason).collect();
+    let accepted = config.accepted.with(hazards.iter().map(|it| it.risk()));
+    let acceptance = Hazard::acceptance(hazards, &accepted.setting());
+    format!("{}, or {acceptance}", reasons.join("; also, "))
 }

@@ -200,7 +200,7 @@ impl Marks {
 
 const NOT_STORED: &str = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
 const NOT_ASKED: &str =
-    "may have an in-doubt marker, because too few lock nodes have answered; try again";
+    "too few lock nodes have answered the search for an in-doubt marker; try again";
 const NOT_DELETED: &str = "may stay in doubt, because too few lock nodes have deleted its mark";
 
 fn is_stored(replies: &[Reply]) -> bool {

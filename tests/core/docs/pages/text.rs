@@ -142,7 +142,7 @@ fn every_page_that_a_message_comment_or_script_names_exists() {
 /// A package does not contain the files that a relative link would name.
 #[test]
 fn the_readme_of_a_package_has_no_relative_link() {
-    for package in ["lock-macros", "lock-runtime", "lockctl"] {
+    for package in ["lock-cron", "lock-macros", "lock-runtime", "lockctl"] {
         let prose = prose(&repository().join(package).join("README.md"));
         let mut links = prose.split("](").skip(1);
         assert!(links.all(|link| link.starts_with("https://")), "{package}");
@@ -152,7 +152,7 @@ fn the_readme_of_a_package_has_no_relative_link() {
 /// Returns the source code. Strings that continue on the next line are joined.
 fn sources() -> String {
     let mut all = String::new();
-    for package in ["lock-runtime", "lock-macros"] {
+    for package in ["lock-runtime", "lock-macros", "lock-cron"] {
         for file in files(&repository().join(package).join("src"), "rs") {
             let source = read(&file);
             let mut pieces = source.split("\\\n");

@@ -139,17 +139,3 @@ async fn the_zone_of_an_expression_counts_and_no_other_one_replaces_it() {
     assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
     assert!(error.to_string().contains("remove one"), "{error}");
 }
-
-#[test]
-fn the_attribute_reads_an_expression_as_the_runtime_does() {
-    assert!(
-        include_str!("../../../../lock-runtime/src/jobs/cron/syntax.rs")
-            == include_str!("../../../../lock-macros/src/args/cron/syntax.rs"),
-        "copy lock-runtime/src/jobs/cron/syntax.rs to lock-macros/src/args/cron/"
-    );
-    assert!(
-        include_str!("../../../../lock-runtime/src/jobs/cron/syntax/ambiguity.rs")
-            == include_str!("../../../../lock-macros/src/args/cron/syntax/ambiguity.rs"),
-        "copy lock-runtime/src/jobs/cron/syntax/ to lock-macros/src/args/cron/"
-    );
-}

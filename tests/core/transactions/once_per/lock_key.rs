@@ -52,3 +52,17 @@ async fn it_keeps_its_rows_locked() {
         0
     );
 }
+
+#[tokio::test]
+async fn an_outage_names_the_lock_and_not_the_result_key() {
+    #[distributed_lock(key = "wallet:{id}", once_per = "topup:{id}", wait = "1ms", database = db, transaction = _tx)]
+    async fn top_up(db: &SqlitePool, id: u8) -> Result<(), LockError> {
+        Ok(())
+    }
+
+    let db = sqlite().await;
+    let error = LockManager::unavailable().scope(top_up(&db, 1)).await;
+    let error = error.unwrap_err();
+    assert!(error.is_outage(), "{error}");
+    assert_eq!(error.key(), Some("wallet:1"));
+}

@@ -6,7 +6,7 @@ use super::{Deployment, Findings};
 use crate::admin::check::finding::{FindingKind as Kind, Severity};
 use crate::node::redis::admin::facts::{Facts, ServerFound};
 use crate::node::redis::info::read_info;
-use crate::node::risks::Risk;
+use crate::node::risks::{Hazard, Risk};
 use crate::util::fmt::Visible;
 
 const REFUSED: (Severity, Kind) = (Severity::Problem, Kind::NotAccepted);
@@ -15,53 +15,44 @@ impl Findings {
     pub(super) fn check_refusals(&mut self, deployment: &Deployment) {
         let settings = &deployment.risks;
         let mut found = Vec::new();
-        if settings.lacks_prefix {
-            found.push((None, Risk::NoPrefix, false));
-        }
         for (node, facts) in servers(deployment) {
             let info = facts.info.clone().unwrap_or_else(|_| read_info(""));
-            let risks = info.risks(!self.is_single);
-            found.extend(risks.map(|risk| (Some(node), risk, info.hides_policy())));
+            found.extend(info.hazards(!self.is_single).map(|hazard| (node, hazard)));
         }
-        found.retain(|(_, risk, _)| !settings.accepted.contains(*risk));
+        found.retain(|(_, hazard)| !settings.accepted.contains(hazard.risk()));
         found.dedup();
+        let lacks_prefix = settings.lacks_prefix && !settings.accepted.contains(Risk::NoPrefix);
 
         let replicas: Vec<_> = servers(deployment)
             .flat_map(|(node, facts)| facts.evicting_replicas.iter().map(move |it| (node, it)))
             .filter(|_| !settings.accepted.contains(Risk::Eviction))
             .collect();
 
-        let risks = found.iter().map(|(_, risk, _)| *risk);
+        let risks = found.iter().map(|(_, hazard)| hazard.risk());
         let risks = risks.chain(replicas.first().map(|_| Risk::Eviction));
-        let accept = format!(
-            "accept that with {}",
-            settings.accepted.with(risks).setting()
-        );
-        for (node, risk, hides_policy) in found {
-            let (summary, impact, fix) = match risk {
-                Risk::NoPrefix => (
-                    "the prefix is unset or empty",
-                    "a service does not start, unless its code sets the prefix",
-                    "if the service has a prefix, set LOCK_PREFIX here too. If it has run without one, it must stay without one, so",
-                ),
-                Risk::NewPrefix => continue,
-                Risk::Eviction if hides_policy => (
-                    "it is refused, because its eviction policy cannot be read",
-                    "a new process does not use it",
-                    "permit +info, or confirm that maxmemory-policy is noeviction and",
-                ),
-                Risk::Eviction => (
-                    "it is refused, because it evicts keys",
-                    "a new process does not use it",
-                    "set maxmemory-policy noeviction, or",
-                ),
-                Risk::Restarts => (
-                    "it is refused, because its restarts cannot be detected",
-                    "a new process does not use it",
-                    "permit +info, or",
-                ),
-            };
-            self.add(node, REFUSED, summary, impact, format!("{fix} {accept}"));
+        let risks = risks.chain(lacks_prefix.then_some(Risk::NoPrefix));
+        let setting = settings.accepted.with(risks).setting();
+        let accept = Hazard::acceptance(&[], &setting);
+        if lacks_prefix {
+            self.add(
+                None,
+                REFUSED,
+                "the prefix is unset or empty",
+                "a service does not start, unless its code sets the prefix",
+                format!("if the service has a prefix, set LOCK_PREFIX here too. If it has run without one, it must stay without one, so {accept}"),
+            );
+        }
+        for (node, hazard) in found {
+            let [cause, _, remedy] = hazard.texts();
+            let summary = format!("it is refused, because {cause}");
+            let fix = format!("{remedy}, or {}", Hazard::acceptance(&[hazard], &setting));
+            self.add(
+                Some(node),
+                REFUSED,
+                summary,
+                "a new process does not use it",
+                fix,
+            );
         }
         for (node, replica) in replicas {
             self.add(

@@ -35,8 +35,25 @@ pub(super) fn change<T: Serialize>(
 
 /// Compares discriminants, because the variants of an untagged enum can serialize identically. Those of `Cow` are
 /// equivalent, and so are `None` and `Some(None)`.
+///
+/// The text of `type_name` is not stable, and a mismatch would roll back a correct payment. The test
+/// `both_exempt_types_are_recognized` pins it.
 pub(crate) fn is_same_variant<T>(one: &T, other: &T) -> bool {
     let exempt = ["alloc::borrow::Cow<", "core::option::Option<"];
     discriminant(one) == discriminant(other)
         || exempt.iter().any(|it| type_name::<T>().starts_with(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::borrow::Cow;
+
+    use super::is_same_variant;
+
+    #[test]
+    fn both_exempt_types_are_recognized() {
+        assert!(is_same_variant(&Cow::from("a"), &String::from("a").into()));
+        assert!(is_same_variant(&None, &Some(None::<u8>)));
+        assert!(!is_same_variant(&Ok(()), &Err(())));
+    }
 }

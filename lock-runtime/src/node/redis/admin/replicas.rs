@@ -11,7 +11,7 @@ use crate::node::redis::config::Endpoint;
 use crate::node::redis::connection::{Address, Connection, NameLookup, Transport};
 use crate::node::redis::info::{read_info, replica_addresses};
 use crate::node::redis::server::Server;
-use crate::node::risks::Risk;
+use crate::node::risks::Hazard;
 
 /// The most replicas of one primary that are read.
 const MAX_REPLICAS: usize = 16;
@@ -22,9 +22,9 @@ pub(super) async fn evicting(primary: &Server, slot: Option<u16>) -> Vec<String>
     let if_evicting = async |address: Address| {
         let limit = primary.config.connect_timeout();
         let memory = timeout(limit, read_memory(primary, &address)).await;
-        let info = read_info(&memory.ok()??);
-        let evicts = info.risks(false).any(|risk| risk == Risk::Eviction);
-        (evicts && !info.hides_policy()).then(|| address.to_string())
+        let mut hazards = read_info(&memory.ok()??).hazards(false);
+        let evicts = hazards.any(|hazard| hazard == Hazard::Evicts);
+        evicts.then(|| address.to_string())
     };
 
     let addresses = addresses(primary, slot).await.unwrap_or_default();

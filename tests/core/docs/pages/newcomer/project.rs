@@ -76,16 +76,16 @@ impl Project {
         format!("file://{}/origin", self.folder.path().display())
     }
 
-    /// A patch stands in for the registry that would have `lock-macros`.
+    /// A patch stands in for the registry that would have `lock-cron` and `lock-macros`.
     fn unpacked_package(&self) -> String {
         self.shell(
-            r#"cargo package -q --allow-dirty --no-verify --target-dir "$1" -p lock-macros -p lock-runtime
+            r#"cargo package -q --allow-dirty --no-verify --target-dir "$1" -p lock-cron -p lock-macros -p lock-runtime
             cd "$1"
-            for name in lock-macros lock-runtime; do
+            for name in lock-cron lock-macros lock-runtime; do
                 mkdir $name
                 tar -xmf package/$name-*.crate -C $name --strip-components 1
             done
-            printf '[patch.crates-io]\nlock-macros.path = "lock-macros"\n' >>Cargo.toml"#,
+            printf '[patch.crates-io]\nlock-cron.path = "lock-cron"\nlock-macros.path = "lock-macros"\n' >>Cargo.toml"#,
         );
         "lock-runtime".into()
     }

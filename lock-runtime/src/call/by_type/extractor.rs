@@ -12,7 +12,7 @@ use axum_core::extract::{FromRequest, FromRequestParts};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Method, Uri, Version};
 
-use super::handler::{Function, Handler};
+use crate::call::handler::{Function, Handler};
 
 /// Stands for a parameter of type `T`.
 pub type Extractor<T> = Rule<T, 1>;
@@ -89,6 +89,6 @@ impl Ordinary for Parts {}
 impl Ordinary for Uri {}
 impl Ordinary for Version {}
 #[cfg(feature = "remember")]
-impl Ordinary for crate::IdempotencyKey {}
+impl Ordinary for crate::idempotency_key::IdempotencyKey {}
 impl<T: Ordinary> Ordinary for Option<T> {}
 impl<T: Ordinary, E> Ordinary for Result<T, E> {}

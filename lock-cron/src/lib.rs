@@ -1,7 +1,4 @@
 //! Translates crontab, Quartz, Spring and robfig/cron expressions into `croner` syntax, and explains invalid ones.
-//!
-//! `lock-runtime` and `lock-macros` each have a copy of this file, because neither can import the other's code. A test
-//! checks that the copies are identical.
 
 mod ambiguity;
 
@@ -44,9 +41,12 @@ const FIELDS: [Field; 6] = [
     field("weekday", 0, 7, WEEKDAYS),
 ];
 
-/// Parses an expression into its pattern and the zone of its `CRON_TZ` or `TZ` prefix, if any. An error states the
-/// cause and the fix.
-pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
+/// Parses an expression into its pattern and the zone of its `CRON_TZ` or `TZ` prefix, if any.
+///
+/// # Errors
+///
+/// Returns the cause and the fix.
+pub fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
     let mut words: Vec<_> = text.split_whitespace().collect();
     let zone_prefix = words.first().filter(|word| word.contains('=')).copied();
     let own_zone = match words.first().and_then(|word| word.split_once('=')) {
@@ -67,7 +67,11 @@ pub(super) fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), Strin
 }
 
 /// Looks up a time zone in the bundled tzdb, because system zone files can differ between replicas.
-pub(super) fn zone(name: &str) -> Result<TimeZone, String> {
+///
+/// # Errors
+///
+/// Returns a message if the zone is unknown.
+pub fn zone(name: &str) -> Result<TimeZone, String> {
     // A name that was read from a file can have a line ending or a byte order mark.
     let name = name.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
     let zone = TimeZoneDatabase::bundled().get(name).ok();

@@ -3,7 +3,7 @@
 //! The generated code calls one of these traits. If the return type does not implement it, the compiler shows the
 //! trait's diagnostic, which explains what to write instead.
 
-use super::report::{report_refused_job, report_unreturned};
+use crate::call::report::{report_refused_job, report_unreturned};
 use crate::error::LockError;
 
 /// Produces the return value from an `on_busy` or `on_error` handler. It is implemented for every type.

@@ -1,6 +1,4 @@
 //! Rejects the valid cron expressions that mean something else in another tool, and suggests both meanings.
-//!
-//! `lock-runtime` and `lock-macros` each have a copy of this file, like of its parent.
 
 use super::{FIELDS, WEEKDAYS};
 
