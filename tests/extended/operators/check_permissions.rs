@@ -26,7 +26,9 @@ impl Deployment {
         let locks = LockManager::builder()
             .node(format!("redis://shop:password@{}", server.name()))
             .node_timeout(NODE_TIMEOUT)
-            .prefix("shop:");
+            .prefix("shop:")
+            // Some rules forbid `INFO`.
+            .accept("eviction");
         let locks = locks.build().expect("the configuration is valid");
         Self { server, locks }
     }

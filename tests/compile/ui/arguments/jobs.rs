@@ -26,7 +26,7 @@ async fn too_short() -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(key = "report", ttl = "30s", tick = "5m")]
+#[distributed_lock(key = "report", ttl = "30s", tick = "5m", max_hold = "1h")]
 async fn no_tick() -> Result<(), LockError> {
     Ok(())
 }

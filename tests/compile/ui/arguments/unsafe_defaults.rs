@@ -16,7 +16,7 @@ async fn ambiguous_cron() {}
 
 #[distributed_lock(key = "order", lease = lease)]
 async fn without_token() -> Result<String, LockError> {
-    Ok(format!("{:?}", 0..lease.fence()))
+    Ok(format!("{:?}", 0..lease.fence().unwrap_or(0)))
 }
 
 #[distributed_lock(key = "order:#id")]
@@ -41,7 +41,7 @@ async fn limited_by_ttl() {}
 
 #[distributed_lock(key = "order", lease = lease)]
 async fn other_leases(order: Order) -> Result<u64, LockError> {
-    Ok(order.lease.fence() + u64::from(lease.is_lost()))
+    Ok(order.lease.fence().unwrap_or(0) + u64::from(lease.is_lost()))
 }
 
 #[distributed_lock(key = "order", lease = lease)]

@@ -12,7 +12,7 @@ async fn no_empty_value() -> Result<u8, LockError> {
     Ok(8)
 }
 
-#[distributed_lock(key = "report", ttl = "30s", tick = due)]
+#[distributed_lock(key = "report", ttl = "30s", tick = due, max_hold = "1h")]
 async fn no_tick(due: &str) -> Result<(), LockError> {
     Ok(())
 }

@@ -287,7 +287,7 @@ faults! {
             Reasons::NONE,
         ),
         no_info: Fault::new(
-            "the user may not ask for `INFO`",
+            "the user may not ask for `INFO`, and its risks are accepted",
             FaultKind::Permissions(&["-info"]),
             Outcomes::WORKS,
             Reasons::NONE,

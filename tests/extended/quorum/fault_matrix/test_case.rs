@@ -189,7 +189,7 @@ impl<'a> TestCase<'a> {
         });
         let builder = LockManager::builder()
             .prefix("")
-            .accept("restarts")
+            .accept("eviction,restarts")
             .node_timeout(NODE_TIMEOUT)
             .max_ttl(MAX_TTL);
         let manager = nodes.fold(builder, LockManagerBuilder::node).build();

@@ -43,7 +43,8 @@ async fn eval_is_enough() {
         name @ ("SCRIPT" | "EVALSHA" | "INFO") => format!("-ERR unknown command '{name}'\r\n"),
         _ => forward(),
     });
-    let locks = manager(gateway.url());
+    let builder = lock_tests::patient_builder().node(gateway.url());
+    let locks = builder.accept("eviction").build().unwrap();
     release_each_kind(&locks, &server, 1).await;
     let lease = locks.lock("k").ttl(TTL).acquire().await.expect("free");
     lease.extend().await.expect("held");
