@@ -59,6 +59,10 @@ async fn a_shared_lock_a_shared_name_a_constant_and_a_template_without_text_are_
     async fn users() {}
     #[distributed_lock(key = format!("sync:{}", "carts"), every = "1h", max_hold = "1m")]
     async fn carts() {}
+    #[distributed_lock(key = format!("sync:{}", 1), every = "1h", max_hold = "1m")]
+    async fn shard() {}
+    #[distributed_lock(key = format!("sync:{:?}", std::cmp::Ordering::Less), every = "1h", max_hold = "1m")]
+    async fn variant() {}
     #[distributed_lock(key = "sync:{tenant}", every = "1h", max_hold = "1m")]
     async fn tenant(tenant: u8) {}
 
@@ -73,6 +77,7 @@ async fn a_shared_lock_a_shared_name_a_constant_and_a_template_without_text_are_
         carts,
         tenant,
     );
+    let _ = (shard, variant);
     LockManager::in_memory()
         .scope(with_a_result())
         .await

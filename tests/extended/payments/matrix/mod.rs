@@ -16,7 +16,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 /// More than a payment has.
-const MOMENTS: usize = 64;
+const MOMENTS: usize = 72;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
