@@ -107,6 +107,11 @@ pub(super) fn manager(
         fences,
         Runtime::of_caller(),
     );
+    // The log's throttle is shared by all worlds, and its timer would outlast this one.
+    quorum
+        .lifecycle
+        .has_log_timer
+        .store(true, std::sync::atomic::Ordering::Release);
     LockManager {
         inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(max_ttl))),
     }

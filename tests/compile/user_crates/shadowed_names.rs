@@ -54,7 +54,7 @@ pub async fn pay(id: ::core::primitive::u64, pair: (::core::primitive::u8,)) -> 
     crate = ::locks
 )]
 pub async fn tick(id: ::core::primitive::u8) {
-    ::core::assert_ne!(lease.fence(), None);
+    ::core::assert!(lease.fence().is_some());
 }
 
 #[::locks::distributed_lock(once_per = "pay:{id}", key = "a", database = db, transaction = _tx, crate = ::locks)]
