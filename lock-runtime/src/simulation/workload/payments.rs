@@ -135,7 +135,11 @@ impl Worker {
                 .lock(&key)
                 .ttl(Duration::from_millis(MAX_TTL))
                 .wait(Duration::from_millis(MAX_WAIT));
-            if let Err(error) = self.pay(&key, request, plan).await {
+            // The result of a body without a point of no return must not replace an earlier marker.
+            let may_be_in_doubt = self.shared.scenario.has_marks() && plan.point.is_none();
+            if let Err(error) = self.pay(&key, request, plan).await
+                && !(may_be_in_doubt && matches!(error, LockError::InDoubt { .. }))
+            {
                 let violation = format!("{key} has no result after the last fault: {error}");
                 self.shared.network().recorder.violations.push(violation);
             }
