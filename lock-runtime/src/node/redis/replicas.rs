@@ -14,11 +14,13 @@
 //! A lock survives a failover to a replica that confirmed it. If there are more replicas than required confirmations,
 //! one that lacks the lock may be promoted.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use redis::Cmd;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use crate::node::NodeError;
@@ -36,6 +38,9 @@ pub(super) struct Replicas {
     max_age: Duration,
     /// A single permit, held while a `WAIT` is in flight.
     running: Semaphore,
+    /// Wakes all callers after a `WAIT`. Passing the permit along would wake only one in each pass through the runtime's
+    /// queue, and on a busy thread their renewals would time out.
+    completed: Notify,
     last: Mutex<LastWait>,
 }
 
@@ -58,6 +63,7 @@ impl Replicas {
                 .max(1),
             max_age: node_timeout.saturating_mul(2),
             running: Semaphore::new(1),
+            completed: Notify::new(),
             last: Mutex::default(),
         }
     }
@@ -72,27 +78,55 @@ impl Replicas {
             return Ok(());
         }
         let before = self.last().number;
-        // The semaphore is never closed.
-        let _running = self.running.acquire().await;
-        let result = self.last().result.clone();
-        let confirmed = match result {
-            Some((number, confirmed)) if number > before => confirmed,
-            _ => {
-                let number = {
-                    let mut last = self.last();
-                    last.number += 1;
-                    last.number
-                };
-                let mut command = redis::cmd("WAIT");
-                command.arg(self.needed).arg(self.timeout_ms);
-                let confirmed = send(command).await;
-                let mut last = self.last();
-                last.result = Some((number, confirmed.clone()));
-                last.completed_at = Some(Instant::now());
-                confirmed
-            }
+        let covered = pin!(self.wait_for_result_after(before));
+        let confirmed = match select(covered, pin!(self.running.acquire())).await {
+            Either::Left((confirmed, _)) => confirmed,
+            // The semaphore is never closed. Its last holder may have sent a `WAIT` since `covered` was polled.
+            Either::Right((_running, _)) => match self.result_after(before) {
+                Some(confirmed) => confirmed,
+                None => self.send_wait(send).await,
+            },
         };
         self.check(confirmed.map_err(NodeError::unusable)?)
+    }
+
+    /// Returns the result of a `WAIT` that was started after the one with the number `before`.
+    fn result_after(&self, before: u64) -> Option<Confirmed> {
+        let (number, confirmed) = self.last().result.clone()?;
+        (number > before).then_some(confirmed)
+    }
+
+    async fn wait_for_result_after(&self, before: u64) -> Confirmed {
+        loop {
+            // Create this first, or a notification after the check would be missed.
+            let completed = self.completed.notified();
+            if let Some(confirmed) = self.result_after(before) {
+                return confirmed;
+            }
+            completed.await;
+        }
+    }
+
+    /// The caller must hold the permit.
+    async fn send_wait<F: Future<Output = Confirmed>>(
+        &self,
+        send: impl FnOnce(Cmd) -> F,
+    ) -> Confirmed {
+        let number = {
+            let mut last = self.last();
+            last.number += 1;
+            last.number
+        };
+        let mut command = redis::cmd("WAIT");
+        command.arg(self.needed).arg(self.timeout_ms);
+        let confirmed = send(command).await;
+
+        let mut last = self.last();
+        last.result = Some((number, confirmed.clone()));
+        last.completed_at = Some(Instant::now());
+        drop(last);
+        self.completed.notify_waiters();
+        confirmed
     }
 
     /// Fails if too few replicas confirmed the latest `WAIT`, provided that it is recent.
@@ -130,7 +164,8 @@ mod tests {
     use std::pin::pin;
 
     use futures_util::future::join_all;
-    use futures_util::{FutureExt, poll};
+    use futures_util::stream::FuturesUnordered;
+    use futures_util::{FutureExt, StreamExt, poll};
     use tokio::sync::oneshot;
 
     use super::*;
@@ -168,6 +203,30 @@ mod tests {
         answer(Ok(1));
         let too_few = Err(NodeError::unusable("1 of 2 required replicas confirmed it"));
         assert_eq!(later.await, vec![too_few; 3]);
+    }
+
+    /// A busy thread needs long for one pass through its tasks, so the callers cannot wait for a pass each.
+    #[test]
+    fn all_callers_of_a_wait_end_in_one_pass() {
+        let replicas = Replicas::new(1, TIMEOUT);
+        let (answer, answered) = oneshot::channel();
+        let mut first = pin!(replicas.confirm(async |_| answered.await.expect("an answer")));
+        assert!(first.as_mut().now_or_never().is_none());
+
+        // Such a set polls its future only after a wakeup.
+        let caller = |_| FuturesUnordered::from_iter([replicas.confirm(async |_| Ok(1))]);
+        let mut callers: Vec<_> = (0..100).map(caller).collect();
+        for caller in &mut callers {
+            assert_eq!(caller.next().now_or_never(), None);
+        }
+
+        answer.send(Ok(1)).expect("the caller waits");
+        assert_eq!(first.now_or_never(), Some(Ok(())));
+        // The first of them sends the next `WAIT`. The others run in the worst order.
+        callers[1..].reverse();
+        for caller in &mut callers {
+            assert_eq!(caller.next().now_or_never(), Some(Some(Ok(()))));
+        }
     }
 
     #[tokio::test]
