@@ -173,3 +173,50 @@ async fn a_rename_is_unreadable_whatever_else_the_result_has() {
     assert!(!replays::<ReadOnly>(json!({"_legacy": 7, "cents": 500})).await);
     assert!(!replays::<Random>(json!({"number": 1})).await);
 }
+
+#[tokio::test]
+async fn a_conversion_never_gets_a_result_without_its_old_field() {
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+    static HAS_LACKED_BOTH: AtomicBool = AtomicBool::new(false);
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Either")]
+    struct Converted {
+        total: u64,
+    }
+    #[derive(Deserialize)]
+    struct Either {
+        total: Option<u64>,
+        euros: Option<u64>,
+    }
+    impl From<Either> for Converted {
+        fn from(Either { total, euros }: Either) -> Self {
+            // The panic itself would be caught, except with `panic = "abort"`.
+            HAS_LACKED_BOTH.fetch_or(total.or(euros).is_none(), SeqCst);
+            let total = total.unwrap_or_else(|| euros.expect("an old result") * 100);
+            Self { total }
+        }
+    }
+
+    assert!(replays::<Converted>(json!({"euros": 5})).await);
+    assert!(!HAS_LACKED_BOTH.load(SeqCst));
+}
+
+#[tokio::test]
+async fn a_renamed_field_of_an_untagged_enum_is_unreadable() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Plain {
+        id: u8,
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Order {
+        Plain(Plain),
+        Discounted { id: u8, voucher: Option<String> },
+    }
+
+    assert!(!replays::<Order>(json!({"id": 1, "code": "A"})).await);
+    assert!(replays::<Order>(json!({"id": 1, "voucher": "A"})).await);
+}

@@ -148,9 +148,8 @@ impl Comparison<'_> {
         };
         // Even the unedited result can give another value, as with a random default. Only an error then proves a use.
         let unedited = read_after(&|_| None);
-        // The second edit reveals a field that is used, but whose value happens to be its default.
-        read_after(&|parent| parent.remove(name)) >= unedited
-            && read_after(&|parent| parent.insert(name.to_owned(), json!([[], ""]))) >= unedited
+        // Removing the field instead could make a conversion panic, or select another variant of an untagged enum.
+        read_after(&|parent| parent.insert(name.to_owned(), json!([[], ""]))) >= unedited
     }
 }
 

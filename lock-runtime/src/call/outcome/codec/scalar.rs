@@ -25,11 +25,13 @@ impl Scalar {
     }
 
     pub(super) fn text(mut text: &str) -> Self {
+        // The sign of `-0,50` or `-0:30` belongs to the digits after the zero.
+        let is_zero = !text.contains(|it| matches!(it, '1'..='9'));
         let mut sum = 0;
         while let Some(at) = text.find(|it: char| it.is_ascii_digit()) {
             let (before, rest) = text.split_at(at);
             let (number, after) = Numeral::read(rest);
-            sum = if number.digits.is_empty() {
+            sum = if is_zero {
                 // Zero has no sign, also in a form such as `-$0.00`.
                 hash((sum, before.replace('-', ""), number))
             } else {
@@ -130,7 +132,7 @@ impl Numeral {
 fn read_power(text: &str) -> Option<(i32, &str)> {
     let signed = text.strip_prefix(['e', 'E'])?;
     let (_, rest) = split_digits(signed.strip_prefix(['+', '-']).unwrap_or(signed));
-    let power = signed.strip_suffix(rest)?.parse().ok()?;
+    let power = signed.get(..signed.len() - rest.len())?.parse().ok()?;
     Some((power, rest))
 }
 
