@@ -196,7 +196,9 @@ impl Stored {
 pub(super) fn unreadable(options: &LockOptions) -> LockError {
     LockError::Unreadable {
         key: options.first_key(),
-        reason: "its receipt in `lock_claims_v1` is from another kind of function, or from a later version; use another key, or clear it with `lockctl --database`".into(),
+        reason: "its receipt in `lock_claims_v1` is from a later version or another kind of function, so the work has probably been done; \
+                 deploy that version again, and clear the row with `lockctl --database` only after you have checked your books"
+            .into(),
     }
 }
 

@@ -49,11 +49,9 @@ pub enum ConfigError {
     /// Two jobs in this program have the same key, or two functions with `remember` or `once_per` have the same result
     /// key, apart from the names of its placeholders.
     #[error(
-        "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run; \
-         give the new function its own key. Deployed functions must keep their keys, or finished work is done again. \
-         If they do the same work, or both are deployed and their ids never coincide, give both the same `name`, \
-         after which a call does not run if the other has used its key. If two jobs with different work have one fixed key, \
-         one of them is being skipped, and needs a new key",
+        "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run. \
+         If both handle the same requests, as behind a feature flag, give them the same `name`, because a new key would pay twice. \
+         If the new function does different work, give it its own key",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

@@ -181,6 +181,42 @@ async fn the_advice_for_a_renamed_field_replays_the_results_of_both_versions() {
     }
 }
 
+#[tokio::test]
+async fn the_error_names_a_missing_field_or_an_unknown_variant_but_no_stored_value() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Receipt {
+        card: String,
+        fee: u64,
+    }
+
+    #[derive(Debug, Serialize, Deserialize)]
+    enum Declined {
+        LowBalance,
+    }
+
+    let shop = Shop::new();
+    run!(shop.lock("field"), serde_json::json!({"card": "secret"})).unwrap();
+    run!(shop.lock("variant"), Err::<(), _>("secret".to_owned())).unwrap();
+    run!(shop.lock("text"), "missing field `secret`".to_owned()).unwrap();
+
+    let receipt = || Receipt {
+        card: String::new(),
+        fee: 0,
+    };
+    let field = run!(shop.lock("field"), receipt()).unwrap_err().to_string();
+    for part in ["the field `fee`", "`Option`", "`#[serde(default)]`"] {
+        assert!(field.contains(part), "{field}");
+    }
+
+    let variant = run!(shop.lock("variant"), Err::<(), _>(Declined::LowBalance));
+    let variant = variant.unwrap_err().to_string();
+    assert!(variant.contains("variant that is unknown"), "{variant}");
+    assert!(!variant.contains("serde("), "{variant}");
+
+    let text = run!(shop.lock("text"), receipt()).unwrap_err().to_string();
+    assert!(![field, variant, text].concat().contains("secret"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_advice_for_a_changed_type_reads_both_forms() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -184,10 +184,11 @@ async fn an_unknown_format_is_an_error_until_it_is_cleared() {
     ] {
         server.flush();
         let _: redis::Value = server.command(command);
-        assert!(matches!(
-            pay(&locks, "k", "x").await,
-            Err(LockError::Unreadable { .. })
-        ));
+        let error = pay(&locks, "k", "x").await.unwrap_err();
+        assert!(matches!(error, LockError::Unreadable { .. }));
+        for part in ["probably been done", "deploy that version again", "books"] {
+            assert!(error.to_string().contains(part), "{error}");
+        }
         locks.clear_result("k").await.unwrap();
         assert_eq!(pay(&locks, "k", "x").await.unwrap(), "x");
     }

@@ -386,3 +386,21 @@ async fn an_unexpired_record_survives_unless_a_rule_replaces_it_in_sqlite() {
     let url = format!("sqlite://{}/db?mode=rwc", folder.path().display());
     check(&url, false).await;
 }
+
+#[tokio::test]
+async fn the_advice_for_a_later_versions_record_does_not_repeat_the_work() {
+    sqlx::any::install_default_drivers();
+    let pool = sqlx::any::AnyPoolOptions::new().max_connections(1);
+    let db = pool.connect("sqlite::memory:").await.unwrap();
+    create_table(&db).await.unwrap();
+    plant(db.clone(), "own:1".to_owned(), RECORDS[5]).await;
+
+    for writer in [Writer::Payment, Writer::SameTick, Writer::Result] {
+        let error = writer.call(&db, 1, async {}.boxed()).await.unwrap_err();
+        let error = error.to_string();
+        for part in ["probably been done", "deploy that version again", "books"] {
+            assert!(error.contains(part), "{error}");
+        }
+        assert!(!error.contains("another key"), "{error}");
+    }
+}

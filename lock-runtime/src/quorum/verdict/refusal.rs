@@ -9,10 +9,13 @@ use crate::quorum::{AcquireRequest, Quorum};
 fn unreadable(request: &AcquireRequest) -> &'static str {
     match request.lookup {
         Some(Lookup::Result(_)) => {
-            "its result is from another program or a later version; upgrade this service, or clear the result with `lockctl clear-result`"
+            "its result is from a later version or another program, so the work has probably been done; deploy that version again, \
+             and clear the result with `lockctl clear-result` only after you have checked your books"
         }
         _ => {
-            "another program has written to the key of the last run; clear the last run with `clear_last_run` or `lockctl rerun KEY`, where KEY is the job's `key` argument and not its name"
+            "a later version or another program has written to the key of the last run; after a rollback, deploy that version again; \
+             if the job may run again, clear the last run with `clear_last_run` or `lockctl rerun KEY`, where KEY is the job's `key` \
+             argument and not its name"
         }
     }
 }
