@@ -12,10 +12,13 @@ async fn a_copied_template_fails_every_kind_of_manager() {
             "::debit::run` (",
             "::refund::run` (",
             "`debit:*:*`",
-            "must keep their keys",
+            "feature flag",
+            "a new key would pay twice",
         ] {
             assert!(line.contains(part), "{line}");
         }
+        let [same_name, own_key] = ["same `name`", "its own key"].map(|it| line.find(it).unwrap());
+        assert!(same_name < own_key, "{line}");
     }
 }
 
@@ -82,4 +85,27 @@ async fn a_shared_lock_a_shared_name_a_constant_and_a_template_without_text_are_
         .scope(with_a_result())
         .await
         .unwrap();
+}
+
+#[test]
+fn jobs_that_a_macro_names_are_no_copies() {
+    macro_rules! jobs {
+        ($($key:expr => $name:ident),+) => {$(
+            mod $name {
+                use lock_runtime::distributed_lock;
+
+                #[distributed_lock(key = format!("named:{}", stringify!($name)), every = "1h", max_hold = "1m")]
+                pub(super) async fn named() {}
+                #[distributed_lock(key = format!("passed:{}", $key), every = "1h", max_hold = "1m")]
+                pub(super) async fn passed() {}
+                #[distributed_lock(key = format!("assigned:{n}", n = $key), every = "1h", max_hold = "1m")]
+                pub(super) async fn assigned() {}
+            }
+            let _ = ($name::named, $name::passed, $name::assigned);
+        )+};
+    }
+
+    jobs!("a" => orders, "b" => users);
+    let builder = LockManager::builder().node(lock_runtime::memory());
+    builder.build().unwrap();
 }
