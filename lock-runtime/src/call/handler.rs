@@ -3,9 +3,9 @@
 //! The body runs in its caller's task, and moves to its own only if that caller is dropped. This needs `Send + 'static`,
 //! which axum requires of a handler anyway. Other functions must not get that bound, so `extractor.rs` tells them apart.
 
+use std::any::TypeId;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{fmt, mem, thread};
 
@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, pending, select};
 
 use super::Guard;
-use super::abandoned::Abandoned;
+use super::abandoned::{Abandoned, Bound};
 use super::body::Run;
 use super::outcome::{Nodes, Ran};
 use crate::error::LockError;
@@ -123,7 +123,10 @@ impl Handler {
         F: Future<Output = T> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
         T: Send + 'static,                      // If this is no handler, add `on_cancel = stop`.
     {
+        // A handler that returns `()` would respond to a refusal with 200, so it has no bound.
+        let has_bound = TypeId::of::<T>() != TypeId::of::<()>();
         HandlerRun {
+            bound: Bound::of(&guard.request).filter(|_| has_bound),
             run: guard.run(body),
             error_text,
             is_nested: current::innermost().is_some(),
@@ -149,6 +152,7 @@ where
     F: Future<Output: Send + 'static> + Send + 'static, // If this is no handler, add `on_cancel = stop`.
 {
     run: Run<'a, Movable<F>>,
+    bound: Option<Bound>,
     error_text: fn(&F::Output) -> Option<String>,
     /// A nested body ends with the function around it, because it may rely on that function's lock.
     is_nested: bool,
@@ -158,7 +162,11 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> Future for HandlerRun<'
     type Output = Result<F::Output, LockError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.run.poll_unpin(cx)
+        let output = ready!(self.run.poll_unpin(cx));
+        if let Some(bound) = self.bound.take() {
+            bound.count_answer();
+        }
+        Poll::Ready(output)
     }
 }
 
@@ -172,18 +180,22 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> Drop for HandlerRun<'_,
             && let Some(body) = body.take().and_then(|mut body| body.0.take())
         {
             let empty = Guard::new(guard.request.clone());
-            mem::replace(*guard, empty).finish_without_caller(body, self.error_text);
+            let abandoned = self.bound.take().map(Bound::count_abandoned);
+            mem::replace(*guard, empty).finish_without_caller(body, abandoned, self.error_text);
         }
     }
 }
 
 impl Guard {
-    fn finish_without_caller<F>(self, body: F, error_text: fn(&F::Output) -> Option<String>)
-    where
+    fn finish_without_caller<F>(
+        self,
+        body: F,
+        abandoned: Option<Abandoned>,
+        error_text: fn(&F::Output) -> Option<String>,
+    ) where
         F: Future<Output: Send + 'static> + Send + Unpin + 'static,
     {
         let lease = self.lease().shared();
-        let abandoned = Abandoned::count(Arc::clone(&lease));
         let limit = async move {
             if lease.options.max_hold().is_some() {
                 pending::<()>().await;

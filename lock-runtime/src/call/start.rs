@@ -145,7 +145,7 @@ fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions
         return Err(LockError::invalid_call(&options.first_key(), reason));
     }
     #[cfg(feature = "macros")]
-    super::abandoned::check(quorum, &options)?;
+    super::abandoned::check(manager, &options)?;
     shared_keys::check_braces(manager, &options)?;
     shared_keys::check_functions(manager, &options);
     Ok(options)

@@ -260,3 +260,74 @@ async fn while_thirty_two_bodies_lack_a_caller_only_new_calls_of_that_handler_ar
     assert_eq!(shop.0.load(SeqCst), 64);
     call(0).await.unwrap();
 }
+
+/// Hangs for 20 s for one id in ten.
+#[distributed_lock(key = "vendor:{id}")]
+async fn ask_vendor(Path(id): Path<u32>) -> Result<(), LockError> {
+    let hangs = id.is_multiple_of(10);
+    sleep(if hangs { SECOND * 20 } else { SECOND / 10 }).await;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_of_calls_that_hang_does_not_fail_the_others() {
+    let (locks, mut clients) = (LockManager::in_memory(), Vec::new());
+    for id in 0..3000 {
+        let call = locks.scope(ask_vendor(Path(id)));
+        clients.push(tokio::spawn(timeout(SECOND * 5, call)));
+        sleep(SECOND / 100).await;
+    }
+
+    let mut abandoned = 0;
+    for client in clients {
+        match client.await.unwrap() {
+            Ok(result) => result.unwrap(),
+            Err(_) => abandoned += 1,
+        }
+    }
+    assert_eq!(abandoned, 300);
+    assert_eq!(locks.shutdown(SECOND * 60).await.stopped, 0);
+    assert_eq!(locks.stats().cancelled, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn earlier_successes_do_not_offset_a_later_stall() {
+    let locks = LockManager::in_memory();
+    let call = |id| timeout(SECOND / 5, locks.scope(ask_vendor(Path(id))));
+    call(0).await.unwrap_err();
+    for _ in 0..50 {
+        call(1).await.unwrap().unwrap();
+    }
+
+    for id in 1..=32 {
+        call(id * 10).await.unwrap_err();
+    }
+    let error = call(1).await.unwrap().unwrap_err();
+    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_would_answer_a_refusal_with_200_has_no_bound() {
+    type Accepted = ();
+
+    macro_rules! assert_all_finish {
+        ($(-> $output:ty)?) => {{
+            #[distributed_lock(key = "hook:{id}", on_busy = skip)]
+            async fn hook(State(shop): State<Shop>, Path(id): Path<u32>) $(-> $output)? {
+                shop.write_twice(20).await.unwrap();
+            }
+
+            let (locks, shop) = (LockManager::in_memory(), Shop::default());
+            for id in 0..50 {
+                let call = locks.scope(hook(State(shop.clone()), Path(id)));
+                assert!(timeout(SECOND / 100, call).await.is_err());
+            }
+            locks.shutdown(SECOND * 60).await;
+            assert_eq!(shop.0.load(SeqCst), 100);
+        }};
+    }
+
+    assert_all_finish!();
+    assert_all_finish!(-> Accepted);
+    assert_all_finish!(-> impl IntoResponse);
+}
