@@ -1,13 +1,33 @@
 use std::panic::resume_unwind;
+use std::time::Duration;
 
+use axum::body::Bytes;
 use axum::error_handling::HandleErrorLayer;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Router, http::StatusCode};
 use lock_runtime::LockManager;
+use tokio::time::timeout;
 use tower::{ServiceBuilder, limit::GlobalConcurrencyLimitLayer};
 use tracing::Instrument;
+
+const MAX_BODY_BYTES: usize = 2 << 20;
+const MAX_UPLOAD_TIME: Duration = Duration::from_secs(30);
+/// All requests, including those whose body is still arriving.
+const MAX_REQUESTS: usize = 256;
+/// The requests that run or wait for a lock.
+const MAX_RUNNING: usize = 40;
+
+async fn read_body(request: Request, next: Next) -> Response {
+    let (head, body) = request.into_parts();
+    let upload = Bytes::from_request(Request::from_parts(head.clone(), body), &());
+    match timeout(MAX_UPLOAD_TIME, upload).await {
+        Ok(Ok(body)) => next.run(Request::from_parts(head, body.into())).await,
+        Ok(Err(rejection)) => rejection.into_response(),
+        Err(_) => StatusCode::REQUEST_TIMEOUT.into_response(),
+    }
+}
 
 async fn finish(State(locks): State<LockManager>, request: Request, next: Next) -> Response {
     let work = locks.scope(next.run(request)).in_current_span();
@@ -19,12 +39,23 @@ async fn finish(State(locks): State<LockManager>, request: Request, next: Next) 
 }
 
 fn finish_requests(writes: Router, locks: LockManager) -> Router {
-    let overloaded = |_| async { StatusCode::SERVICE_UNAVAILABLE };
-    writes.layer(
+    let shed_above = |limit| {
+        let overloaded = move |_| async move {
+            tracing::warn!(limit, "too many requests at once");
+            StatusCode::SERVICE_UNAVAILABLE
+        };
         ServiceBuilder::new()
-            .layer(from_fn_with_state(locks, finish))
             .layer(HandleErrorLayer::new(overloaded))
             .load_shed()
-            .layer(GlobalConcurrencyLimitLayer::new(40)),
+            .layer(GlobalConcurrencyLimitLayer::new(limit))
+    };
+
+    writes.layer(
+        ServiceBuilder::new()
+            .layer(shed_above(MAX_REQUESTS))
+            .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+            .layer(from_fn(read_body))
+            .layer(from_fn_with_state(locks, finish))
+            .layer(shed_above(MAX_RUNNING)),
     )
 }

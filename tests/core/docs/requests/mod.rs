@@ -2,10 +2,9 @@
 
 mod stall;
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::{HeaderMap, request::Parts};
-use axum::middleware::from_fn;
 use axum::routing::post;
 use futures_util::FutureExt;
 use lock_runtime::{LockError, distributed_lock};
@@ -13,10 +12,9 @@ use lock_tests::{DEADLINE, eventually, logs};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tower::ServiceExt;
 
 include!("middleware.rs");
@@ -219,4 +217,53 @@ async fn it_keeps_the_span_and_passes_a_panic_on() {
         .instrument(tracing::info_span!("request"));
     let panic = AssertUnwindSafe(response).catch_unwind().await.unwrap_err();
     assert_eq!(panic.downcast_ref(), Some(&"request"));
+}
+
+/// A request whose body never arrives.
+fn stalled_upload() -> Request {
+    let chunks = futures_util::stream::pending::<std::io::Result<Bytes>>();
+    Request::post("/").body(Body::from_stream(chunks)).unwrap()
+}
+
+fn echo() -> Router {
+    let routes = Router::new().route("/", post(async |body: Bytes| body));
+    finish_requests(routes, LockManager::in_memory())
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_uploads_block_no_write_below_their_own_limit_and_end_in_time() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let logger = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
+    let _logger = tracing::subscriber::set_default(logger.finish());
+
+    let (app, mut uploads) = (echo(), Vec::new());
+    let status = async || app.clone().oneshot(to("/")).await.unwrap().status();
+    for _ in 0..256 {
+        assert_eq!(status().await, StatusCode::OK);
+        uploads.push(tokio::spawn(app.clone().oneshot(stalled_upload())));
+        sleep(SECOND / 1000).await;
+    }
+    assert_eq!(status().await, StatusCode::SERVICE_UNAVAILABLE);
+    let lines = std::fs::read_to_string(log.path()).unwrap();
+    assert!(lines.contains("too many requests at once"), "{lines}");
+
+    for upload in uploads {
+        let response = upload.await.unwrap().unwrap();
+        assert_eq!(response.status(), StatusCode::REQUEST_TIMEOUT);
+    }
+    assert_eq!(status().await, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn a_body_arrives_whole_or_gets_413() {
+    let send = async |size| {
+        let request = Request::post("/").body(Body::from(vec![7; size]));
+        echo().oneshot(request.unwrap()).await.unwrap()
+    };
+
+    let limit = 2 << 20;
+    let echoed = axum::body::to_bytes(send(limit).await.into_body(), usize::MAX);
+    assert!(echoed.await.unwrap() == vec![7; limit]);
+    let status = send(limit + 1).await.status();
+    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
 }
