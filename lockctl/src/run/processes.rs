@@ -186,6 +186,22 @@ impl Processes {
         warnings
     }
 
+    /// Returns a warning about the descendants in other sessions, after a terminal's signal has interrupted the command.
+    /// They are not killed, because a step of the work cannot be told from a service.
+    pub(super) fn describe_daemons(mut self) -> Option<String> {
+        let session = self.tree.as_mut()?.session.take()?;
+        let mut daemons = self.descendants(|_| true);
+        daemons.retain(|it| it.session != session);
+        if daemons.is_empty() {
+            return None;
+        }
+        let names = self.names(&daemons);
+        Some(format!(
+            "processes of the interrupted command outlive the lock, because they have their own session: {names}; \
+             start a step of the work without `setsid`, and with `runuser -u` instead of `su -c`"
+        ))
+    }
+
     pub(super) fn warn_of_survivors(self) {
         warn(&format!(
             "the command has left processes that do not end, so they may run beside the next holder: {}",

@@ -51,6 +51,9 @@ pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> 
     // registered command.
     let had_terminal = run.terminal.as_ref().is_some_and(Terminal::take_back);
     signals.forward_to(None);
+    // Only the guard connects the command's orphans to this run.
+    let has_failed_after_signal = run.may_leave == MayLeave::Daemons && !status.success();
+    let daemons = has_failed_after_signal.then(|| run.processes.describe_daemons());
     if let Some(mut guard) = run.guard.take() {
         // Kill the guard so that it cannot signal the process group ID, which may be reused.
         let _ = guard.process.kill().and_then(|()| guard.process.wait());
@@ -74,7 +77,7 @@ pub(super) async fn run(lease: &Lease, options: &Options, signals: &Signals) -> 
     if run.has_asked_for_terminal {
         sleep(SHELL_NOTICE_DELAY).await;
     }
-    for warning in run.leftovers.iter().flatten() {
+    for warning in run.leftovers.iter().flatten().chain(&daemons.flatten()) {
         warn(warning);
     }
     match run.stopped_by {

@@ -165,6 +165,28 @@ async fn a_daemon_outlives_a_success_after_a_signal_and_any_signal_of_a_terminal
 }
 
 #[tokio::test]
+async fn a_step_that_survives_an_interrupted_command_is_named_if_that_has_failed() {
+    let site = Site::start(1);
+    for (trap, sent, is_named) in [
+        ("", Signal::SIGHUP, true),
+        ("", Signal::SIGINT, true),
+        (r#"trap "exit 1" INT;"#, Signal::SIGINT, true),
+        (r#"trap "exit 0" HUP;"#, Signal::SIGHUP, false),
+    ] {
+        let script = format!(r#"{trap} setsid -f sh -c "$STEP"; while :; do sleep 0.1; done"#);
+        let (mut holder, step) = start(&site, "--ttl 5s -q", &script, DAEMON).await;
+        signal(holder.pid(), sent);
+        let output = holder.finish().await.1.join("\n");
+        assert!(is_alive(step), "{trap} {sent}");
+        signal(step, Signal::SIGKILL);
+
+        for part in [&format!("(pid {step})"), "outlive the lock", "`su -c`"] {
+            assert_eq!(output.contains(part), is_named, "{trap} {sent}: {output}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_daemon_ends_at_max_hold_even_after_a_signal_of_a_terminal() {
     let site = Site::start(1);
     let script = r#"trap "" HUP; trap "exit 0" TERM; setsid -f sh -c "$STEP"; sleep 100"#;
