@@ -41,6 +41,7 @@ impl Service {
                     __lock_error,
                     __lock_name,
                     false,
+                    true,
                 )
             };
         }
@@ -64,6 +65,7 @@ impl Service {
                     __lock_error,
                     __lock_name,
                     false,
+                    true,
                 )
             }
         };

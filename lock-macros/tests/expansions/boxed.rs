@@ -51,6 +51,7 @@ impl Service {
                             __lock_error,
                             __lock_name,
                             false,
+                            false,
                         )
                     };
                 }
@@ -72,6 +73,7 @@ impl Service {
                         > as ::lock_runtime::fallback::FromOutage>::from_outage(
                             __lock_error,
                             __lock_name,
+                            false,
                             false,
                         )
                     }

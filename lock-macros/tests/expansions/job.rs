@@ -47,6 +47,7 @@ impl Service {
                 __lock_error,
                 __lock_name,
                 true,
+                false,
             );
         }
         let mut __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
@@ -76,6 +77,7 @@ impl Service {
                     __lock_error,
                     __lock_name,
                     true,
+                    false,
                 )
             }
         };

@@ -22,6 +22,7 @@ impl Service {
                 __lock_error,
                 __lock_name,
                 false,
+                false,
             );
         }
         let __lock_outcome = ::lock_runtime::__private::KeptUntilReleased({
@@ -39,6 +40,7 @@ impl Service {
                 <() as ::lock_runtime::fallback::FromOutage>::from_outage(
                     __lock_error,
                     __lock_name,
+                    false,
                     false,
                 )
             }

@@ -100,8 +100,8 @@ fn count_cancellation(lease: &LeaseInner) {
 
 /// Reports a body or commit whose task was dropped by its runtime.
 pub(super) fn report_runtime_end(lease: &LeaseInner) {
-    // A shutdown has already reported the work that outlasted its grace period.
-    if lease.quorum.lifecycle.is_stopped() {
+    // A shutdown has already reported the work that it has cut off.
+    if lease.quorum.lifecycle.is_stopped() && lease.stop_reason(lease).is_some() {
         return;
     }
     match lease.run.ended.get().map(|end| end.body) {

@@ -63,7 +63,7 @@ macro_rules! can_report_errors {
 
         #[diagnostic::do_not_recommend]
         impl FromOutage for $ty {
-            fn from_outage(error: LockError, _: &'static str, _: bool) -> Self {
+            fn from_outage(error: LockError, _: &'static str, _: bool, _: bool) -> Self {
                 error.into()
             }
         }

@@ -220,3 +220,20 @@ async fn a_shutdown_logs_how_many_functions_it_has_cut_off() {
         "{totals:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_function_that_a_shutdown_lets_finish_does_not_count_as_cut_off() {
+    #[distributed_lock(key = "a", on_lost = continue)]
+    async fn continues() -> Result<(), LockError> {
+        sleep(SECOND * 5).await;
+        Ok(())
+    }
+
+    logs::capture();
+    let locks = LockManager::in_memory();
+    let call = tokio::spawn(locks.scope(continues()));
+    sleep(SECOND).await;
+    locks.shutdown(SECOND).await;
+    call.await.unwrap().unwrap();
+    assert_eq!(lines("ERROR"), [""; 0]);
+}

@@ -20,6 +20,9 @@ async fn job() -> anyhow::Result<()> {
 #[distributed_lock(key = "unit", on_busy = skip)]
 async fn unit() {}
 
+#[distributed_lock(key = "unit", on_busy = skip, manager = locks)]
+async fn with_manager(locks: &LockManager) {}
+
 #[distributed_lock(key = "reported")]
 async fn reported() -> Result<(), LockError> {
     Ok(())
@@ -193,7 +196,13 @@ async fn errors_go_to_stderr_once_a_reloaded_filter_leaves_them_out() {
 async fn a_function_that_is_skipped_for_lack_of_install_says_so() {
     const TEST: &str = "a_function_that_is_skipped_for_lack_of_install_says_so";
     let Ok(case) = std::env::var("CASE") else {
-        for (case, lines) in [("kept", 1), ("used", 1), ("installed", 0), ("draining", 0)] {
+        for (case, lines) in [
+            ("kept", 1),
+            ("used", 1),
+            ("installed", 0),
+            ("draining", 0),
+            ("given", 0),
+        ] {
             let [_, stderr] = output_of(TEST, case);
             assert_eq!(stderr.lines().count(), lines, "{case}: {stderr}");
             assert_eq!(stderr.matches("`install").count(), lines, "{stderr}");
@@ -210,6 +219,10 @@ async fn a_function_that_is_skipped_for_lack_of_install_says_so() {
             let mut shutdown = std::pin::pin!(locks.shutdown(MINUTE));
             assert!(futures_util::poll!(&mut shutdown).is_pending());
             return unit().await;
+        }
+        "given" => {
+            locks.shutdown(MINUTE).await;
+            return with_manager(&locks).await;
         }
         _ => {}
     }

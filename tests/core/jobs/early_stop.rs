@@ -224,9 +224,14 @@ async fn a_job_without_a_result_logs_that_a_shutdown_has_refused_it_outside_repe
     locks.scope(returned()).await.unwrap_err();
     locks.scope(no_job()).await;
     assert_eq!(logged("ERROR"), [""; 0]);
+    assert_eq!(logged("job skipped"), [""; 0]);
 
     locks.scope(spawned()).await;
+    let [line] = &logged("job skipped")[..] else {
+        panic!("{}", logs::captured());
+    };
     assert!(
-        matches!(&*logged("ERROR"), [line] if line.contains("early_stop") && line.contains("spawned"))
+        line.starts_with("WARN") && line.contains("::spawned"),
+        "{line}"
     );
 }

@@ -109,15 +109,28 @@ fn other_endings_are_not_reported() {
             dropped.await.unwrap_err();
             sleep(HOUR).await;
         }
-        // The end of the grace period cancels the first body. The second one outlasts it.
+        // The shutdown reports the body that it cuts off.
         tokio::spawn(locks.scope(pay(1)));
-        let persistent = locks.lock("k").on_lost(lock_runtime::OnLost::Continue);
-        tokio::spawn(persistent.finish_on_cancel().run(|_| pending::<()>()));
         sleep(SECOND).await;
-        assert_eq!(locks.shutdown(SECOND).await.stopped, 2);
+        assert_eq!(locks.shutdown(SECOND).await.stopped, 1);
     });
     drop(runtime);
     assert_eq!(reports(), [""; 0]);
+}
+
+#[test]
+fn a_body_that_a_shutdown_has_let_continue_is_reported() {
+    logs::capture();
+    let runtime = paused_runtime();
+    runtime.block_on(async {
+        let locks = alone();
+        let persistent = locks.lock("k").on_lost(lock_runtime::OnLost::Continue);
+        tokio::spawn(persistent.finish_on_cancel().run(|_| pending::<()>()));
+        sleep(SECOND).await;
+        assert_eq!(locks.shutdown(SECOND).await.stopped, 1);
+    });
+    drop(runtime);
+    assert_eq!(reports().len(), 1);
 }
 
 #[test]

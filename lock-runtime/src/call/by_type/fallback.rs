@@ -3,7 +3,7 @@
 //! The generated code calls one of these traits. If the return type does not implement it, the compiler shows the
 //! trait's diagnostic, which explains what to write instead.
 
-use crate::call::report::{report_refused_job, report_unreturned};
+use crate::call::report::{report_refused_job, report_skip_without_install, report_unreturned};
 use crate::error::LockError;
 
 /// Produces the return value from an `on_busy` or `on_error` handler. It is implemented for every type.
@@ -64,7 +64,7 @@ impl<E: From<LockError>> LockFailure for E {
 pub trait FromOutage: Sized {
     /// Converts the error to a return value. A type that cannot carry the error discards it, since the call has already
     /// logged it under `name`. In debug builds, such a type panics on `NotConfigured`.
-    fn from_outage(error: LockError, name: &'static str, is_job: bool) -> Self;
+    fn from_outage(error: LockError, name: &'static str, is_job: bool, has_manager: bool) -> Self;
 }
 
 /// A return type with a value for a skipped call. `on_busy = skip`, the default for jobs, needs it if `on_error`
@@ -92,11 +92,11 @@ pub trait Skipped: SkipValue + FromOutage {
     /// Returns the value for a skipped call if `on_busy` covers the error, as with a busy lock or a job that is done.
     /// Treats any other error as an outage.
     #[must_use]
-    fn skip(error: LockError, name: &'static str, is_job: bool) -> Self {
+    fn skip(error: LockError, name: &'static str, is_job: bool, has_manager: bool) -> Self {
         if error.is_for_on_busy() {
             Self::skipped()
         } else {
-            Self::from_outage(error, name, is_job)
+            Self::from_outage(error, name, is_job, has_manager)
         }
     }
 }
@@ -108,17 +108,20 @@ impl<T, E: LockFailure> FromLockError for Result<T, E> {
 }
 
 impl<T, E: LockFailure> FromOutage for Result<T, E> {
-    fn from_outage(error: LockError, _: &'static str, _: bool) -> Self {
+    fn from_outage(error: LockError, _: &'static str, _: bool, _: bool) -> Self {
         Err(E::from_lock_error(error))
     }
 }
 
 impl FromOutage for () {
-    fn from_outage(error: LockError, name: &'static str, is_job: bool) -> Self {
+    fn from_outage(error: LockError, name: &'static str, is_job: bool, has_manager: bool) -> Self {
         // Panic in debug builds if no manager is configured, so that a test cannot pass without running the body.
         let is_unconfigured = matches!(error, LockError::NotConfigured { .. });
         assert!(!is_unconfigured || !cfg!(debug_assertions), "{error}");
         report_unreturned(name, &error);
+        if !has_manager {
+            report_skip_without_install(name, &error);
+        }
         if is_job {
             report_refused_job(name, &error);
         }
@@ -126,8 +129,8 @@ impl FromOutage for () {
 }
 
 impl<T> FromOutage for Option<T> {
-    fn from_outage(error: LockError, name: &'static str, is_job: bool) -> Self {
-        <()>::from_outage(error, name, is_job);
+    fn from_outage(error: LockError, name: &'static str, is_job: bool, has_manager: bool) -> Self {
+        <()>::from_outage(error, name, is_job, has_manager);
         None
     }
 }
