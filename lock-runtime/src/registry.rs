@@ -16,15 +16,17 @@ pub struct Registered {
     /// The file and line.
     location: &'static str,
     module: &'static str,
+    binary: Option<&'static str>,
     /// Returns the name of a type that is declared in the function.
     inner_type: fn() -> &'static str,
     /// Whether the name comes from the `name` argument.
-    pub(crate) is_named: bool,
+    is_named: bool,
     /// Whether the function has the `manager` argument.
     pub(crate) has_manager: bool,
     /// The functions with which it must not share its outline, if any.
     peers: Option<Peers>,
-    pub(crate) records: Records,
+    /// Whether it records its work in a database, and not only on the nodes.
+    pub(crate) uses_table: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -33,23 +35,16 @@ enum Peers {
     Results,
 }
 
-/// Where a function records that its work is done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Records {
-    OnNodes,
-    InTable,
-    InTransaction,
-}
-
 inventory::collect!(Registered);
 
 impl Registered {
-    /// Describes a function that declares the type `Inner`.
+    /// Describes a function that declares the type `Inner`. `binary` is `None` in a library.
     #[must_use]
     pub const fn new<Inner>(
         name: &'static str,
         outline: &'static str,
         module: &'static str,
+        binary: Option<&'static str>,
         location: &'static str,
     ) -> Self {
         Self {
@@ -57,11 +52,12 @@ impl Registered {
             outline,
             location,
             module,
+            binary,
             inner_type: type_name::<Inner>,
             is_named: false,
             has_manager: false,
             peers: Some(Peers::Results),
-            records: Records::OnNodes,
+            uses_table: false,
         }
     }
 
@@ -72,17 +68,10 @@ impl Registered {
         self
     }
 
-    /// Records that the function writes its record to the table, after its body.
+    /// Records that the function writes its record to the table.
     #[must_use]
     pub const fn in_table(mut self) -> Self {
-        self.records = Records::InTable;
-        self
-    }
-
-    /// Records that the function's transaction writes its record to the table.
-    #[must_use]
-    pub const fn in_transaction(mut self) -> Self {
-        self.records = Records::InTransaction;
+        self.uses_table = true;
         self
     }
 
@@ -107,22 +96,20 @@ impl Registered {
         self
     }
 
-    pub(crate) fn uses_table(&self) -> bool {
-        self.records != Records::OnNodes
+    /// Returns the crate and its kind, because `main.rs` has the crate name of its package's library.
+    pub(crate) fn unit(&self) -> String {
+        let krate = self.module.split("::").next().unwrap_or_default();
+        [krate, self.binary.map_or("+lib", |_| "+bin")].concat()
     }
 
-    pub(crate) fn krate(&self) -> &'static str {
-        self.module
-            .split_once("::")
-            .map_or(self.module, |(krate, _)| krate)
-    }
-
-    /// Returns the function's path. Unlike the default name, it includes the type of a method. Another compiler may spell
-    /// it differently, which can hide an edit but never causes a refusal.
-    pub(crate) fn path(&self) -> &'static str {
+    /// Returns the `name` argument, or else the function's path, which includes the type of a method. Another compiler may
+    /// spell a path differently, which can hide an edit but never causes a refusal.
+    pub(crate) fn id(&self) -> String {
         let inner = (self.inner_type)();
         let path = inner.rsplit_once("::").map_or(inner, |(path, _)| path);
-        path.trim_end_matches("::{{closure}}")
+        let path = path.trim_end_matches("::{{closure}}");
+        // In a row, ` = ` ends the id.
+        if self.is_named { self.name } else { path }.replace(" = ", "=")
     }
 
     fn does_same_work_as(&self, other: &Self) -> bool {
@@ -143,7 +130,7 @@ impl Registered {
 
 /// Lists the functions that write their records to a database.
 pub(crate) fn functions() -> impl Iterator<Item = &'static Registered> {
-    inventory::iter::<Registered>().filter(|function| function.uses_table())
+    inventory::iter::<Registered>().filter(|function| function.uses_table)
 }
 
 /// Fails if two jobs, or two functions with `remember`, share an outline, unless both have the same `name` argument.

@@ -87,15 +87,13 @@ pub use crate::database::drivers::sqlx::{Unprepared, unprepared};
 pub use crate::database::table::CREATE_TABLE;
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session, SharedDatabase};
 
-use std::sync::Arc;
-
 use crate::util::opaque::opaque_future;
 use crate::{database, manager};
 
 /// Creates the `lock_claims_v1` table if it does not exist, and checks that this program will find its records there.
 ///
-/// Build the lock manager first. The check uses its prefix, and is otherwise left to each function's first call, by which
-/// time a rollout may have replaced all old replicas. That also happens if this database user cannot read and write the table.
+/// Call it after `install`, also if a migration creates the table. Otherwise, the check is left to the first call on each
+/// pool, by which time a rollout may have replaced all old replicas. That also happens if this user cannot read the table.
 ///
 /// Many replicas can call this concurrently. If the table exists, the call needs no permission to create
 /// tables. The call that creates it logs a line at `INFO`. After the first deployment, that line means that the
@@ -106,10 +104,11 @@ use crate::{database, manager};
 ///
 /// # Errors
 ///
-/// Returns the database's error if the table cannot be created. It also fails if a result key or the prefix was edited, so
-/// that finished work would be done again. `docs/operations/rollouts.md` describes that check.
+/// Returns the database's error if the table cannot be created or read. It also fails after the common edits of a result
+/// key or the prefix, which would repeat finished work. `docs/operations/rollouts.md` describes that check.
 #[doc(alias = "migrate")]
 pub async fn create_table(database: &impl Database) -> Result<(), DatabaseError> {
-    let quorum = manager::existing().map(|manager| Arc::clone(&manager.quorum));
-    opaque_future(database::table::prepare(database, quorum.as_deref())).await
+    let manager = manager::existing();
+    let parts = manager.as_ref().map(|it| (&*it.quorum, &it.key_check));
+    opaque_future(database::table::prepare(database, parts)).await
 }

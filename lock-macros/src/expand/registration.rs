@@ -33,20 +33,17 @@ pub(super) fn register(
         .manager
         .as_ref()
         .map(|_| quote_spanned!(mixed=> .with_manager()));
-    let records = match (&options.database, &options.transaction) {
-        // The record of a job with `every` stays on the nodes.
-        (Some(_), _) if options.every.is_some() => None,
-        (Some(_), Some(_)) => Some(quote_spanned!(mixed=> .in_transaction())),
-        (Some(_), None) => Some(quote_spanned!(mixed=> .in_table())),
-        (None, _) => None,
-    };
+    // The record of a job with `every` stays on the nodes.
+    let table = (options.database.is_some() && options.every.is_none())
+        .then(|| quote_spanned!(mixed=> .in_table()));
+    let binary = quote_spanned!(mixed=> #krate::__private::core::option_env!("CARGO_BIN_NAME"));
     let location = quote_spanned!(mixed=> #krate::__private::concat!(#krate::__private::file!(), ":", #krate::__private::line!()));
     Some(quote_spanned! {mixed=>
         .registered({
             enum __LockInner {}
             const __LOCK_FUNCTION: #krate::__private::Registered =
-                #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #location)
-                    #named #kind #manager #records;
+                #krate::__private::Registered::new::<__LockInner>(#name, #outline, #krate::__private::module_path!(), #binary, #location)
+                    #named #kind #manager #table;
             #krate::__private::submit!(__LOCK_FUNCTION);
             &__LOCK_FUNCTION
         })

@@ -156,7 +156,7 @@ impl Guard {
                 }
                 monitor.start_request();
             }
-            let found = outcome.find(self.lease().inner()).await;
+            let found = outcome.find(&self.request, self.lease().inner()).await;
             if let Some(monitor) = monitor {
                 monitor.end_request(found.as_ref().err());
             }

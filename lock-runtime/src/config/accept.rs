@@ -5,7 +5,7 @@ use super::mistakes::trim_wrapping;
 use super::node_spec::ParsedNode;
 use crate::error::ConfigError;
 use crate::node::redis::Endpoint;
-use crate::node::risks::{Risk, RiskSettings, Risks};
+use crate::node::risks::{Risk, RiskSettings, Risks, retired_form};
 
 const NO_PREFIX: &str = "it is unset or empty. A service that has run without a prefix must stay without one, or its \
     jobs and payments run again";
@@ -46,9 +46,16 @@ impl LockManagerBuilder {
     ///
     /// [`build`](Self::build) rejects any other word.
     pub fn accept(mut self, risks: &str) -> Self {
-        let words = trim_wrapping(risks).split(',').map(trim_wrapping);
-        self.accepted
-            .extend(words.filter(|word| !word.is_empty()).map(str::to_owned));
+        self.accepted.extend(entries(risks).map(str::to_owned));
+        self
+    }
+
+    /// Declares that the work under these result keys has ended for good, in addition to those in `LOCK_RETIRED_KEYS`.
+    ///
+    /// The list is comma-separated, with `_` for each placeholder, as in `checkout:_`, and `create_table` prints it when it
+    /// refuses a build. An entry can stay, because every other key is still checked. Remove it if its key returns.
+    pub fn retired_keys(mut self, keys: &str) -> Self {
+        self.retired.extend(entries(keys).map(retired_form));
         self
     }
 
@@ -57,6 +64,7 @@ impl LockManagerBuilder {
         let is_for_tests = self.nodes_from_env == 0 && nodes.iter().all(is_in_memory);
         let settings = RiskSettings {
             accepted: self.read_accepted()?,
+            retired: self.retired.iter().cloned().collect(),
             lacks_prefix: self.prefix.is_empty() && !self.allows_empty_prefix && !is_for_tests,
             lacks_replicas: nodes.iter().any(lacks_replicas),
             is_for_tests,
@@ -120,6 +128,11 @@ impl LockManagerBuilder {
         accepted.reads_variables = self.reads_variables;
         Ok(accepted)
     }
+}
+
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    let entries = trim_wrapping(list).split(',').map(trim_wrapping);
+    entries.filter(|entry| !entry.is_empty())
 }
 
 fn lacks_replicas(node: &ParsedNode) -> bool {

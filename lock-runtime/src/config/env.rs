@@ -50,6 +50,11 @@ impl LockManagerBuilder {
 
         let nodes = text("LOCK_NODES")?;
         let mut builder = Self::new().nodes(&nodes).accept(&text("LOCK_ACCEPT")?);
+        let retired = text("LOCK_RETIRED_KEYS")?;
+        if let Some(cause) = suspicious_content(trim_wrapping(&retired)) {
+            return Err(invalid("LOCK_RETIRED_KEYS", cause.to_owned()));
+        }
+        builder = builder.retired_keys(&retired);
         builder.is_from_env = true;
         builder.reads_variables = true;
         builder.nodes_from_env = builder.nodes.len();

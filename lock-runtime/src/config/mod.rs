@@ -62,6 +62,8 @@ pub struct LockManagerBuilder {
     allows_empty_prefix: bool,
     /// The words of `LOCK_ACCEPT` and [`accept`](Self::accept).
     accepted: Vec<String>,
+    /// The entries of `LOCK_RETIRED_KEYS` and [`retired_keys`](Self::retired_keys).
+    retired: Vec<String>,
     /// Whether the builder has started from the environment variables.
     reads_variables: bool,
     purpose: Purpose,
@@ -84,6 +86,7 @@ impl LockManagerBuilder {
             is_prefix_from_env: false,
             allows_empty_prefix: false,
             accepted: Vec::new(),
+            retired: Vec::new(),
             reads_variables: false,
             purpose: Purpose::Lock,
             is_from_env: false,

@@ -7,7 +7,6 @@ use super::early_ticks::check_ticks;
 use super::ending::{decline, standby};
 use super::failure::{Step, to_lock_error};
 use super::limits::{Limits, RowWait};
-use super::outlines::Comparison;
 use super::receipt::{self, Done, Stored, split_number};
 use super::retry::TableLock;
 use super::tries::{FirstStatements, open};
@@ -37,7 +36,6 @@ pub(crate) async fn claim<D: Database>(
     let claim = Claim {
         lease,
         isolation,
-        pool: database.__pool_address(),
         client_check: ClientCheck::default(),
     };
     let mut opened = open(database, limits, &key, &claim).await;
@@ -68,38 +66,7 @@ fn as_read_only(error: DatabaseError) -> DatabaseError {
 struct Claim<'a> {
     lease: &'a LeaseInner,
     isolation: Option<Isolation>,
-    pool: Option<usize>,
     client_check: ClientCheck,
-}
-
-impl Claim<'_> {
-    fn keeps_rows_locked(&self, dialect: Dialect) -> bool {
-        self.lease.options.locks_rows() && dialect == Dialect::Postgres
-    }
-
-    /// Begins a transaction and claims the rows in it. Returns the response of [`Rows::claim`].
-    async fn begin_and_claim(
-        &self,
-        session: &mut impl Session,
-        rows: &mut Rows,
-        table: &mut TableLock,
-        row_wait: RowWait,
-    ) -> Result<Vec<u8>, DatabaseError> {
-        let (ttl, dialect) = (self.lease.options.ttl, session.dialect());
-        let keeps_rows_locked = self.keeps_rows_locked(dialect);
-        let begun = if keeps_rows_locked {
-            let script = Dialect::begin_claim_and_body(self.isolation, row_wait);
-            self.client_check
-                .run(script, |sql| session.begin(sql))
-                .await
-        } else {
-            session.begin(dialect.begin_claim(ttl)).await
-        };
-        begun.map_err(as_read_only)?;
-        standby::check(session).await?;
-        table.check(session).await?;
-        rows.claim(session, keeps_rows_locked.then_some(ttl)).await
-    }
 }
 
 impl FirstStatements for Claim<'_> {
@@ -107,7 +74,7 @@ impl FirstStatements for Claim<'_> {
 
     /// Claims the rows in a transaction, so that a cancelled claim rolls back.
     ///
-    /// If an idempotency record, an invalid tick or an edited key keeps the body from running, that transaction is left open.
+    /// If an idempotency record or an invalid tick keeps the body from running, that transaction is left open.
     /// Otherwise, the body's transaction is open on return. If the call keeps its rows locked, as it always does in SQLite,
     /// the two are the same transaction.
     async fn attempt(
@@ -118,26 +85,23 @@ impl FirstStatements for Claim<'_> {
     ) -> Result<Self::Found, DatabaseError> {
         let options = &self.lease.options;
         let dialect = session.dialect();
-        let keeps_rows_locked = self.keeps_rows_locked(dialect);
+        let keeps_rows_locked = options.locks_rows() && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
         sweep(session, options.name, rows.count()).await?;
-        let mut response = self
-            .begin_and_claim(session, &mut rows, table, row_wait)
-            .await?;
-        // Only the claim shows which table this connection uses.
-        let quorum = &self.lease.quorum;
-        if let Some(comparison) = Comparison::if_due(quorum, options, self.pool, rows.table()) {
-            session.rollback().await?;
-            if let Err(refusal) = comparison.run(session).await? {
-                // The caller commits, as after any claim whose body does not run.
-                session.begin(dialect.statements(1).begin_sweep).await?;
-                return Ok((rows, Some(Err(refusal))));
-            }
-            rows = Rows::of(self.lease)?;
-            response = self
-                .begin_and_claim(session, &mut rows, table, row_wait)
-                .await?;
-        }
+        let begun = if keeps_rows_locked {
+            let script = Dialect::begin_claim_and_body(self.isolation, row_wait);
+            self.client_check
+                .run(script, |sql| session.begin(sql))
+                .await
+        } else {
+            session.begin(dialect.begin_claim(options.ttl)).await
+        };
+        begun.map_err(as_read_only)?;
+        standby::check(session).await?;
+        table.check(session).await?;
+
+        let held_for = keeps_rows_locked.then_some(options.ttl);
+        let response = rows.claim(session, held_for).await?;
         let (now, response) = split_number(&response).unwrap_or_default();
         let stored = Stored::parse(response).filter(|_| receipt::is_written(options));
         let done = stored.map_or(Ok(None), |stored| stored.check_done(options));

@@ -62,11 +62,6 @@ impl Rows {
         &self.owner.0
     }
 
-    /// The id of the table, which is known after the claim.
-    pub(super) fn table(&self) -> &[u8] {
-        &self.table
-    }
-
     pub(super) fn count(&self) -> usize {
         self.keys.len()
     }

@@ -8,7 +8,7 @@ use super::ending::standby;
 use super::exposure::{self, ApiRole};
 use super::failure::{Step, refused, to_lock_error};
 use super::limits::{Limits, RowWait, discard_on_timeout};
-use super::receipt::{Stored, split_response};
+use super::receipt::{Stored, split_number};
 use super::retry::TableLock;
 use super::statements::{DELETE_NOTHING, ReceiptStatements};
 use super::tries::{FirstStatements, open};
@@ -21,12 +21,6 @@ pub(crate) struct Row<'a, S> {
     session: S,
     limits: Limits<'a>,
     key: LockKey,
-    /// The table's id, which differs between schemas.
-    #[cfg_attr(
-        not(feature = "remember"),
-        expect(dead_code, reason = "only the rows of results are compared")
-    )]
-    pub(super) table: Vec<u8>,
     /// The database's Unix time in milliseconds, as of the statement that locked the row.
     now: u64,
     pub(crate) found: Option<Stored>,
@@ -48,14 +42,13 @@ pub(crate) async fn lock<'a, D: Database>(
         parameters: &[prefixed.as_bytes()],
     };
     let (session, response) = open(database, limits, &key, &query).await?;
-    let Some((table, now, response)) = split_response(&response) else {
+    let Some((now, response)) = split_number(&response) else {
         return Err(refused(key, NO_ROW));
     };
     Ok(Row {
         session,
         limits,
         key,
-        table: table.to_vec(),
         now,
         found: Stored::parse(response),
     })

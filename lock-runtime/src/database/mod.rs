@@ -19,7 +19,7 @@ pub(crate) mod given;
 pub(crate) mod health;
 pub(crate) mod limits;
 pub(crate) mod locked_row;
-mod outlines;
+pub(crate) mod outlines;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;

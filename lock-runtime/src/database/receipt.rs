@@ -207,13 +207,6 @@ fn split_word(text: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((word, rest.get(1..)?))
 }
 
-/// Splits the response of `lock_record.sql` into the table's id, the database's time and the rest.
-pub(super) fn split_response(response: &[u8]) -> Option<(&[u8], u64, &[u8])> {
-    let (table, rest) = response.split_at(response.iter().position(|byte| *byte == b' ')?);
-    let (now, rest) = split_number(rest.get(1..)?)?;
-    Some((table, now, rest))
-}
-
 pub(super) fn split_number(text: &[u8]) -> Option<(u64, &[u8])> {
     let (digits, rest) = split_word(text)?;
     Some((str::from_utf8(digits).ok()?.parse().ok()?, rest))

@@ -22,9 +22,7 @@ use tokio::sync::oneshot;
 
 use super::limits::{Limits, sleep_for};
 use super::locked_row::{self, Row};
-use super::outlines::Comparison;
 use super::receipt::{self, Done, Mark, Receipt};
-use super::tries::open;
 use super::{Database, Dialect};
 use crate::error::{LockError, Redacted};
 use crate::lease::{LeaseInner, MarkTable};
@@ -97,17 +95,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     /// Returns the stored result, if any. Fails with `Conflict` if the row has an in-doubt marker for a different
     /// request, and with `InDoubt` if the body has no lease through which it could learn of the marker.
     pub(crate) async fn find_result(&self) -> Result<Option<Content>, LockError> {
-        let (mut row, mut state) = self.lock(self.limits(), Some(self.options.name)).await?;
-        let pool = self.database.__pool_address();
-        if let Some(due) = Comparison::if_due(&self.quorum, &self.options, pool, &row.table) {
-            row.roll_back().await;
-            let key = self.options.first_key();
-            let (session, outcome) = open(&self.database, self.limits(), &key, &due).await?;
-            // The pool may have only one connection.
-            drop(session);
-            outcome?;
-            (row, state) = self.lock(self.limits(), None).await?;
-        }
+        let (row, state) = self.lock(self.limits(), Some(self.options.name)).await?;
         let is_in_sqlite = row.dialect() == Dialect::Sqlite;
         self.is_in_sqlite.store(is_in_sqlite, Ordering::Release);
         let refusal = match state {

@@ -95,7 +95,6 @@ pub(super) struct ReceiptStatements {
     pub(super) read: String,
     pub(super) list: String,
     pub(super) list_keys: String,
-    pub(super) keep_outline: String,
 }
 
 static POSTGRES_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
@@ -106,7 +105,6 @@ static POSTGRES_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
         read: expand(include_str!("sql/postgres/read_record.sql"), &includes),
         list: expand(include_str!("sql/postgres/list_records.sql"), &includes),
         list_keys: expand(include_str!("sql/postgres/list_keys.sql"), &includes),
-        keep_outline: expand(include_str!("sql/postgres/keep_outline.sql"), &includes),
     }
 });
 
@@ -118,7 +116,6 @@ static SQLITE_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
         read: expand(include_str!("sql/sqlite/read_record.sql"), &includes),
         list: expand(include_str!("sql/sqlite/list_records.sql"), &includes),
         list_keys: expand(include_str!("sql/sqlite/list_keys.sql"), &includes),
-        keep_outline: expand(include_str!("sql/sqlite/keep_outline.sql"), &includes),
     }
 });
 
@@ -165,6 +162,10 @@ pub(super) const BEFORE_BODY: &str = "SAVEPOINT lock_runtime_body";
 
 pub(super) const UNDO_BODY: &str = "ROLLBACK TO SAVEPOINT lock_runtime_body";
 
+/// Writes a row with the key $1 and the owner $2 that never expires.
+pub(super) const KEEP_ROW: &str = "INSERT INTO lock_claims_v1 (key, owner, expires_ms) VALUES ($1, $2, 9000000000000000) \
+    ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = excluded.expires_ms";
+
 /// Tests the `DELETE` privilege without deleting anything.
 pub(super) const DELETE_NOTHING: &str = "DELETE FROM lock_claims_v1 WHERE 1 = 0";
 
@@ -174,14 +175,6 @@ impl Dialect {
             Self::Postgres if keys == 1 => &POSTGRES_ONE_KEY,
             Self::Postgres => &POSTGRES,
             Self::Sqlite => &SQLITE,
-        }
-    }
-
-    /// Returns the statement that reads the table's id, which the claims also return.
-    pub(super) fn table_id(self) -> &'static str {
-        match self {
-            Self::Postgres => "SELECT convert_to('lock_claims_v1'::regclass::oid::text, 'UTF8')",
-            Self::Sqlite => "SELECT CAST('main' AS BLOB)",
         }
     }
 

@@ -88,12 +88,8 @@ pub fn install(manager: LockManager) -> Result<(), AlreadyInstalled> {
     let installed = INSTALLED
         .try_insert(installed)
         .map_err(|_| AlreadyInstalled)?;
-    installed
-        .manager
-        .inner
-        .quorum
-        .is_of_process
-        .store(true, Ordering::Relaxed);
+    let key_check = &installed.manager.inner.key_check;
+    key_check.is_of_process.store(true, Ordering::Relaxed);
     Ok(())
 }
 

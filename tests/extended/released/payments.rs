@@ -109,6 +109,11 @@ mod together {
                 .postgres
                 .query("SELECT cents FROM accounts WHERE id = 7");
             assert_eq!(stored, balance.to_string());
+
+            // Neither version changes the rows with which the other checks its keys.
+            let live = "SELECT count(DISTINCT owner = 'outline live'), bool_and(position('outline live' IN owner) = 1) \
+                        FROM lock_claims_v1 WHERE position('lock-runtime:outline:' IN key) = 1";
+            assert_eq!(self.postgres.query(live), "2|t");
         }
     }
 

@@ -12,7 +12,9 @@ async fn pay(db: &PgPool, id: u32) -> Result<u32, Error> {
 
 #[tokio::test]
 async fn they_succeed_with_serializable_as_the_default_and_behind_pgbouncer() {
+    let fleet = lock_tests::Fleet::start(1);
     for is_pooled in [false, true] {
+        let locks = fleet.patient_manager().await;
         let (postgres, _db) = start().await;
         postgres.query("ALTER USER CURRENT_USER SET default_transaction_isolation = serializable");
         let pooler = is_pooled.then(|| postgres.pooler(5));
@@ -23,7 +25,7 @@ async fn they_succeed_with_serializable_as_the_default_and_behind_pgbouncer() {
         // An acceptance counts for one pool, so each of these makes the comparison.
         let pools = futures_util::future::join_all((0..20).map(|_| connect(&url, 1))).await;
         let calls = pools.iter().zip(0..).map(|(db, id)| {
-            alone().scope(async move {
+            locks.scope(async move {
                 // Half of them compare at startup instead.
                 if id % 2 == 0 {
                     create_table(&unprepared(db)).await.unwrap();

@@ -3,12 +3,13 @@
 
 use super::once_per::{balance, dialect, query};
 use super::{Connection, Driver};
+use crate::{RedisServer, patient_builder};
 use lock_runtime::transaction::{Database, Dialect};
-use lock_runtime::{LockError, LockManager, distributed_lock, memory};
+use lock_runtime::{LockError, distributed_lock};
 use std::sync::Arc;
 
 pub(super) const TOP_UP: &str = concat!(module_path!(), "::top_up");
-const FEES: &str = concat!(module_path!(), "::fees");
+pub(super) const FEES: &str = concat!(module_path!(), "::fees");
 
 const FIRST: u32 = 1;
 
@@ -22,16 +23,16 @@ async fn credit<D: Driver>(tx: &mut Connection<D>) -> Result<(), LockError> {
 }
 
 #[distributed_lock(once_per = "top-up:{id}:v1", ttl = "30s", database = db, transaction = tx)]
-async fn top_up<D: Driver>(db: &Arc<D::Pool>, id: u32) -> Result<(), LockError> {
+pub(super) async fn top_up<D: Driver>(db: &Arc<D::Pool>, id: u32) -> Result<(), LockError> {
     credit::<D>(tx).await
 }
 
 #[distributed_lock(key = "job:fees", max_hold = "30d", tick = FIRST, ttl = "30s", database = db, transaction = tx)]
-async fn fees<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
+pub(super) async fn fees<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     credit::<D>(tx).await
 }
 
-/// Inserts a row, with a record that ends at this time, if any.
+/// Inserts a row, with a record that ends at this time, if any. An existing row only gets the owner.
 pub(super) async fn plant(db: &impl Database, key: &str, owner: &str, ends: Option<u64>) {
     let bytes = if dialect(db).await == Dialect::Sqlite {
         "BLOB"
@@ -43,7 +44,8 @@ pub(super) async fn plant(db: &impl Database, key: &str, owner: &str, ends: Opti
     });
     let insert = format!(
         "INSERT INTO lock_claims_v1 (key, owner, expires_ms, receipt, receipt_ends_ms) \
-         VALUES (CAST('{key}' AS {bytes}), CAST('{owner}' AS {bytes}), {LATER}, {record})"
+         VALUES (CAST('{key}' AS {bytes}), CAST('{owner}' AS {bytes}), {LATER}, {record}) \
+         ON CONFLICT (key) DO UPDATE SET owner = excluded.owner"
     );
     query(db, insert.leak()).await;
 }
@@ -53,6 +55,7 @@ type Case<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, Option<u64>)], bool);
 
 /// Needs the table `account`.
 pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
+    let redis = RedisServer::start();
     let (record, expired, claim) = (Some(LATER), Some(1), None);
     let cases: [Case; 11] = [
         (TOP_UP, &["topup:*:v1"], &[("topup:1:v1", record)], true),
@@ -110,7 +113,7 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
             plant(db, &format!("{prefix}{key}"), "ended", *ends).await;
         }
 
-        let builder = LockManager::builder().node(memory()).prefix(prefix);
+        let builder = patient_builder().node(redis.url()).prefix(prefix);
         let (locks, before) = (builder.build().expect("it is valid"), balance(db).await);
         for _ in 0..2 {
             let result = match name {
@@ -119,7 +122,7 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
             };
             match result {
                 Err(error @ LockError::TransactionRefused { .. }) if is_refused => {
-                    let change = format!("`{name}` was `{}` and is now", outlines[0]);
+                    let change = format!("has lost the key `{}`", outlines[0]);
                     assert!(error.to_string().contains(&change), "{case}: {error}");
                 }
                 result => assert!(result.is_ok() && !is_refused, "{case}: {result:?}"),

@@ -30,6 +30,7 @@ use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
+use crate::manager::LockRequest;
 use crate::node::{Content, Kind, StoredValue};
 use crate::options::{LockOptions, Storage};
 use crate::quorum::NotAcquired;
@@ -60,7 +61,11 @@ pub trait Outcome: Send + Sync {
     ) -> impl Future<Output = Result<(), LockError>> + Send;
 
     /// Checks whether the work is already done, and prepares the store if it is not. The call already holds its lock.
-    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send;
+    fn find(
+        self,
+        request: &LockRequest,
+        lease: &LeaseInner,
+    ) -> impl Future<Output = Result<Self::Open, NotRun>> + Send;
 }
 
 /// The storage step after the body, which saves a success or cleans up after a failure.
@@ -121,7 +126,7 @@ impl Outcome for Nodes {
         Ok(())
     }
 
-    async fn find(self, lease: &LeaseInner) -> Result<Self::Open, NotRun> {
+    async fn find(self, _: &LockRequest, lease: &LeaseInner) -> Result<Self::Open, NotRun> {
         // A function without a lease has no point of no return, so it is spared the round trip.
         if lease.options.remember.is_none() || lease.options.hides_lease {
             return Ok((self, ()));

@@ -13,6 +13,7 @@ use crate::database::{Database, SharedDatabase, receipt};
 use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
+use crate::manager::LockRequest;
 use crate::options::Storage;
 use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print};
 
@@ -51,9 +52,17 @@ impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
         Box::pin(probe(&self.0, limits, key))
     }
 
-    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+    fn find(
+        self,
+        request: &LockRequest,
+        lease: &LeaseInner,
+    ) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
         // Box this future, so that it does not enlarge calls that are still waiting for their lock.
         Box::pin(async move {
+            let manager = request.find_manager().map_err(NotRun::Error)?;
+            let checked = while_held(lease, manager.key_check.before_call(&self.0, lease)).await;
+            checked.map_err(NotRun::Error)?;
+
             let row = Arc::new(ResultRow::new(self.0, lease));
             let found = while_held(lease, row.find_result()).await;
             if let Some(result) = found.map_err(NotRun::Error)? {

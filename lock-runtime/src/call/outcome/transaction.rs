@@ -19,6 +19,7 @@ use crate::database::{Database, Dialect, Isolation, Session};
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
+use crate::manager::LockRequest;
 use crate::options::Storage;
 use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log};
 
@@ -51,13 +52,22 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
         Box::pin(probe(self.0, limits, key))
     }
 
-    fn find(self, lease: &LeaseInner) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
+    fn find(
+        self,
+        request: &LockRequest,
+        lease: &LeaseInner,
+    ) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
         let name = lease.options.name;
         let key = lease.options.first_key();
         log_missing_record(lease);
         // Box this future, so that it does not enlarge calls that are still waiting for their lock.
         Box::pin(async move {
-            let claimed = while_held(lease, claim(self.0, self.1, lease)).await;
+            let claiming = async {
+                let manager = request.find_manager()?;
+                manager.key_check.before_call(self.0, lease).await?;
+                claim(self.0, self.1, lease).await
+            };
+            let claimed = while_held(lease, claiming).await;
             // These two errors need an operator to fix something. `repeat` treats any other error as transient.
             let is_transient = claimed.as_ref().is_err_and(|error| {
                 !matches!(

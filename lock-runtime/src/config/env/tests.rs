@@ -45,6 +45,16 @@ fn error(name: &str, value: &str) -> String {
 }
 
 #[test]
+fn retired_keys_are_trimmed_and_stray_text_is_refused() {
+    let builder = with("LOCK_RETIRED_KEYS", "\"pay:_, job:*,\"\r\n").unwrap();
+    assert_eq!(builder.retired, ["pay:_", "job:_"]);
+    for value in ["pay:_ # old", "pay:_\nPASSWORD=secret", "${RETIRED}"] {
+        let message = error("LOCK_RETIRED_KEYS", value);
+        assert!(message.starts_with("invalid LOCK_RETIRED_KEYS") && !message.contains("secret"));
+    }
+}
+
+#[test]
 fn a_prefix_with_a_leftover_is_refused_unless_the_program_sets_it() {
     let table: &[(&str, &[&str])] = &[
         (

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::standby;
 use crate::database::limits::{Limits, discard_on_timeout};
-use crate::database::receipt::{Mark, Stored, split_response};
+use crate::database::receipt::{Mark, Stored, split_number};
 use crate::database::statements::PROBE_TRANSACTION;
 use crate::database::{DatabaseError, Dialect, Session};
 use crate::lease::LeaseInner;
@@ -68,7 +68,7 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
     let response = session
         .query(&dialect.receipts().lock, &[key.as_bytes()])
         .await?;
-    if let Some((_table, now, found)) = response.as_deref().and_then(split_response)
+    if let Some((now, found)) = response.as_deref().and_then(split_number)
         && Stored::parse(found).is_none()
     {
         let mark = Mark {

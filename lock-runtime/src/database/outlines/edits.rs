@@ -1,117 +1,144 @@
-//! Finds edited result keys. An edit is a new outline, without a live row or a record of its own, while an outline that has
-//! records has vanished from the program.
+//! Finds edited result keys. A build must not gain a key while it loses one that has records, unless that one is retired.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use super::keys::{fits, sample};
 use super::known::Known;
-use super::program::{Program, Refusals};
+use super::program::{Program, Refusal};
 use crate::database::{DatabaseError, Session};
-use crate::registry::{self, Records, Registered};
-use crate::util::fmt::Escaped;
+use crate::node::risks::retired_form;
+use crate::registry::{self, Registered};
+use crate::telemetry::log;
+use crate::util::fmt::{Escaped, shortened};
 
-/// A function whose outline has no live row.
-struct Appeared {
+/// A function whose key has no live row.
+struct Gained {
     function: &'static Registered,
-    /// Whether it can be another function that was renamed or moved.
-    may_be_renamed: bool,
-}
-
-impl Appeared {
-    /// Whether this may be the function of `row` after an edit.
-    fn may_replace(&self, row: &Known) -> bool {
-        let function = self.function;
-        let has_name = row.name == function.name;
-        match &row.origin {
-            // A `name` states which work a function does.
-            _ if function.is_named => has_name,
-            // Format 7 has recorded neither idle functions nor removals, so a missing row proves nothing. It has no
-            // row for a function without `transaction`.
-            None => has_name && function.records == Records::InTransaction,
-            Some(_) if self.may_be_renamed && !row.is_removed => row.is_of_this_program(),
-            // The methods of several types can have the same default name.
-            Some(origin) => has_name && origin.path == function.path(),
-        }
-    }
+    has_row: bool,
+    has_records: bool,
 }
 
 impl Program<'_> {
-    pub(super) async fn find_edits(
-        self,
+    pub(super) async fn check_keys(
+        &self,
         session: &mut impl Session,
         known: &[Known],
-    ) -> Result<Refusals, DatabaseError> {
-        let prefix = &*self.quorum.prefix;
-        let appeared = self.appeared(known);
-        let mut vanished = Vec::new();
-        for row in known {
-            if appeared.iter().any(|it| it.may_replace(row))
-                && row.is_gone()
-                && sample(session, prefix, &row.outline)
-                    .await?
-                    .may_have_records()
-            {
-                vanished.push(row);
-            }
+    ) -> Result<Option<Refusal>, DatabaseError> {
+        let (prefix, retired) = (&self.quorum.prefix, &self.quorum.risks.retired);
+        let is_retired = |outline: &str| retired.contains(&retired_form(outline));
+        if let Some(key) = self.outlines.iter().find(|it| is_retired(it)) {
+            log!(
+                warn,
+                key,
+                "a retired key is in use, so an edit of it would go unnoticed"
+            );
         }
 
-        let mut refusals = Refusals::default();
-        for new in &appeared {
-            let Registered { name, outline, .. } = *new.function;
-            // If a function of its own name replaces an outline, no other function is suspected.
-            let is_free = |row: &Known| {
-                let is_heir = |it: &Appeared| it.function.name == row.name && it.may_replace(row);
-                row.name == name || !appeared.iter().any(is_heir)
-            };
-            let candidates = vanished
-                .iter()
-                .filter(|row| new.may_replace(row) && is_free(row));
-            let Some(old) = candidates.max_by_key(|row| row.name == name) else {
-                continue;
-            };
-
-            // A record that fits only the new outline shows that it is already deployed.
-            let is_of_another = |key: &String| {
-                let mut others = registry::functions().filter(|it| it.outline != outline);
-                others.any(|it| fits(it.outline, key))
-                    || vanished.iter().any(|row| fits(&row.outline, key))
-            };
-            let found = sample(session, prefix, outline).await?;
-            if found.keys.iter().all(is_of_another) {
-                refusals.0.insert(outline, explain(old, new.function));
-            }
+        let is_missing =
+            |row: &&Known| !self.outlines.contains(&*row.outline) && !is_retired(&row.outline);
+        let mut missing: Vec<_> = known.iter().filter(is_missing).collect();
+        if missing.is_empty() {
+            return Ok(None);
         }
-        Ok(refusals)
+        let mut gained = self.gained(session, known).await?;
+        if gained.is_empty() {
+            return Ok(None);
+        }
+
+        // Even a function that has left for a while must return with its key.
+        let is_edited = |row: &Known| gained.iter().any(|it| row.is_of(it.function));
+        missing.retain(|row| row.is_live_in(&self.units) || is_edited(row));
+        let mut lost = Vec::new();
+        for row in missing {
+            let found = sample(session, prefix, &row.outline).await?;
+            lost.extend(found.may_have_records().then_some(row));
+        }
+        if lost.is_empty() {
+            return Ok(None);
+        }
+
+        let reason = self.explain_edit(&lost, &gained);
+        let stops_startup = gained.iter().any(|it| !it.has_row);
+        // Any function that has gained a key may replace one that is gone.
+        if !stops_startup || lost.iter().all(|row| is_edited(row)) {
+            gained.retain(|it| lost.iter().any(|row| row.is_of(it.function)));
+        }
+        if !stops_startup {
+            log!(
+                warn,
+                reason,
+                "this build starts only because it has started before"
+            );
+            // If the returning key has records, it was retired, and the two keys are different work.
+            gained.retain(|it| !it.has_records);
+        }
+        Ok((!gained.is_empty()).then(|| Refusal {
+            outlines: gained.iter().map(|it| it.function.outline).collect(),
+            reason,
+            stops_startup,
+        }))
     }
 
-    fn appeared(self, known: &[Known]) -> Vec<Appeared> {
-        let appeared = |function: &'static Registered| {
+    async fn gained(
+        &self,
+        session: &mut impl Session,
+        known: &[Known],
+    ) -> Result<Vec<Gained>, DatabaseError> {
+        let mut gained = Vec::new();
+        for function in registry::functions() {
             let mut rows = known.iter().filter(|row| row.outline == function.outline);
-            let has_live_row = rows.clone().any(|row| !row.is_removed);
-            // A removed outline returns in a rollback, together with the loss of newer functions.
-            let may_be_renamed = self.is_whole() && rows.next().is_none();
-            (!has_live_row).then_some(Appeared {
-                function,
-                may_be_renamed,
-            })
+            if rows.clone().any(|row| !row.is_removed) {
+                continue;
+            }
+
+            let has_row = rows.next().is_some();
+            let has_records = self.has_records(session, known, function.outline).await?;
+            // A key with records but no row is already deployed, by a build that could not write the row.
+            if has_row || !has_records {
+                gained.push(Gained {
+                    function,
+                    has_row,
+                    has_records,
+                });
+            }
+        }
+        Ok(gained)
+    }
+
+    /// Whether a record fits this outline and no other.
+    async fn has_records(
+        &self,
+        session: &mut impl Session,
+        known: &[Known],
+        outline: &str,
+    ) -> Result<bool, DatabaseError> {
+        let found = sample(session, &self.quorum.prefix, outline).await?;
+        let all = known.iter().map(|row| &*row.outline);
+        let all = all.chain(self.outlines.iter().copied());
+        let others: Vec<_> = all.filter(|it| *it != outline).collect();
+        let is_own = |key: &String| !others.iter().any(|it| fits(it, key));
+        Ok(found.keys.iter().any(is_own))
+    }
+
+    fn explain_edit(&self, lost: &[&Known], gained: &[Gained]) -> String {
+        let mut retired = self.quorum.risks.retired.clone();
+        retired.extend(lost.iter().map(|row| retired_form(&row.outline)));
+        let retired = Vec::from_iter(retired).join(",");
+        let setting = if self.quorum.risks.accepted.reads_variables {
+            format!("set LOCK_RETIRED_KEYS={retired}")
+        } else {
+            format!("call `.retired_keys(\"{retired}\")`")
         };
-        self.functions().filter_map(appeared).collect()
+        format!(
+            "this build has lost the key {}, which has records, and has gained {}. If that is an edit, restore the key, or \
+             finished work is done again. If the old work has ended for good, or on a developer's machine, {setting}",
+            list(lost.iter().map(|row| &*row.outline).collect()),
+            list(gained.iter().map(|it| it.function.outline).collect())
+        )
     }
 }
 
-fn explain(old: &Known, new: &Registered) -> Arc<str> {
-    let (name, was, is) = (new.name, Escaped(&old.outline), Escaped(new.outline));
-    let change = if old.name == name {
-        format!("the key of `{name}` was `{was}` and is now `{is}`, so finished work would")
-    } else {
-        let old = Escaped(&old.name);
-        format!(
-            "`{old}` with the key `{was}` is gone and `{name}` with `{is}` is new, so finished work may"
-        )
-    };
-    format!(
-        "{change} be done again; restore the old key. If this is deliberately a new kind of work, give the function a new \
-         `name`. On a developer's machine, use another database"
-    )
-    .into()
+fn list(outlines: BTreeSet<&str>) -> String {
+    let quoted: Vec<_> = outlines.into_iter().map(|it| format!("`{it}`")).collect();
+    Escaped(&shortened(&quoted.join(", "))).to_string()
 }

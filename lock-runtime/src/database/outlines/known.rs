@@ -1,38 +1,31 @@
-//! The rows that describe a program. They have no record, and say the rest in their `owner` column:
-//!
-//! | Key | Owner |
-//! |---|---|
-//! | `<prefix>lock-runtime:outline:<name> = <outline>` | `outline live <crate> <path>` |
-//! | the same, once the program has lost that outline | `outline removed <crate> <path>` |
-//! | the same, in format 7 | `outline`, and `outline removed` once it is lost |
-//! | `lock-runtime:prefix:<prefix>` | `prefix` |
-//!
-//! A row is never deleted, because the function can return in a rollback and then be edited.
+//! The rows that describe a program. They have no record, and never expire. `docs/design/how-it-works.md` has their format.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::{Row, list_all};
-use crate::database::{DatabaseError, Dialect, Session};
-use crate::node::{OUTLINES, PREFIXES};
+use crate::database::statements::KEEP_ROW;
+use crate::database::{DatabaseError, Session};
+use crate::node::OUTLINES;
 use crate::registry::{self, Registered};
 
 const LIVE: &str = "outline live";
 const REMOVED: &str = "outline removed";
 
+/// The new owner of each key.
+pub(super) type Changes = BTreeMap<String, &'static str>;
+
+/// The libraries and the binary that have a function with records in a table.
+pub(super) type Units = BTreeSet<String>;
+
 /// A function's row.
 pub(super) struct Known {
-    pub(super) name: String,
+    /// See [`Registered::unit`]. It is empty before format 9, so neither version changes the other's rows.
+    unit: String,
+    /// See [`Registered::id`]. Before format 9, this is the function's name.
+    id: String,
     pub(super) outline: String,
-    /// `None` in format 7.
-    pub(super) origin: Option<Origin>,
     pub(super) is_removed: bool,
-}
-
-pub(super) struct Origin {
-    krate: String,
-    /// See [`Registered::path`].
-    pub(super) path: String,
+    pub(super) is_format_7: bool,
 }
 
 impl Known {
@@ -41,97 +34,69 @@ impl Known {
         prefix: &str,
     ) -> Result<Vec<Self>, DatabaseError> {
         let rows = list_all(session, &[prefix, OUTLINES].concat()).await?;
-        Ok(rows.iter().filter_map(Self::read).collect())
+        let mut known: Vec<_> = rows.iter().filter_map(Self::read).collect();
+        // Nothing updates an older row, so it would keep a lost key live.
+        let newer = known.iter().filter(|row| !row.unit.is_empty());
+        let replaced: BTreeSet<_> = newer.map(|row| row.outline.clone()).collect();
+        known.retain(|row| !row.unit.is_empty() || !replaced.contains(&row.outline));
+        Ok(known)
     }
 
     fn read(row: &Row) -> Option<Self> {
-        let (name, outline) = row.rest.split_once(" = ")?;
-        let removed = row.owner.strip_prefix(REMOVED);
-        let origin = removed.or(row.owner.strip_prefix(LIVE));
-        let origin = origin.and_then(|text| text.trim_start().split_once(' '));
+        let (function, outline) = row.rest.split_once(" = ")?;
+        let has_unit = |(unit, _): &(&str, &str)| unit.ends_with("+lib") || unit.ends_with("+bin");
+        let with_unit = function.split_once(' ').filter(has_unit);
+        let (unit, id) = with_unit.unwrap_or(("", function));
         Some(Self {
-            name: name.to_owned(),
+            unit: unit.to_owned(),
+            id: id.to_owned(),
             outline: outline.to_owned(),
-            origin: origin.map(|(krate, path)| Origin {
-                krate: krate.to_owned(),
-                path: path.to_owned(),
-            }),
-            is_removed: removed.is_some(),
+            is_removed: row.owner.starts_with(REMOVED),
+            is_format_7: row.owner == "outline",
         })
     }
 
-    /// Whether no function of this program has its outline.
-    pub(super) fn is_gone(&self) -> bool {
-        registry::functions().all(|it| it.outline != self.outline)
-    }
-
-    /// Other services can share the table and the prefix. A row is this program's if it has its name or its crate.
-    pub(super) fn is_of_this_program(&self) -> bool {
-        let krate = match &self.origin {
-            Some(origin) => Some(&*origin.krate),
-            None => self.name.split_once("::").map(|(krate, _)| krate),
-        };
-        registry::functions().any(|it| it.name == self.name || Some(it.krate()) == krate)
-    }
-}
-
-/// The rows that a comparison writes, as the owner of each key.
-pub(super) struct NewRows<'a> {
-    prefix: &'a str,
-    owners: BTreeMap<String, String>,
-}
-
-impl<'a> NewRows<'a> {
-    pub(super) fn new(prefix: &'a str) -> Self {
-        let owners = BTreeMap::new();
-        Self { prefix, owners }
-    }
-
-    pub(super) fn add_prefix(&mut self) {
-        let key = [PREFIXES, self.prefix].concat();
-        self.owners.insert(key, "prefix".to_owned());
-    }
-
-    pub(super) fn add_live(&mut self, function: &Registered) {
-        let owner = format!("{LIVE} {} {}", function.krate(), function.path());
-        self.add(function.name, function.outline, owner);
-    }
-
-    pub(super) fn add_removed(&mut self, row: &Known) {
-        let owner = match &row.origin {
-            Some(Origin { krate, path }) => format!("{REMOVED} {krate} {path}"),
-            None => REMOVED.to_owned(),
-        };
-        self.add(&row.name, &row.outline, owner);
-    }
-
-    fn add(&mut self, name: &str, outline: &str, owner: String) {
-        let key = format!("{}{OUTLINES}{name} = {outline}", self.prefix);
-        self.owners.insert(key, owner);
-    }
-
-    /// Writes or extends the rows. PostgreSQL takes all of them in one round trip, and SQLite takes one at a time.
-    pub(super) async fn keep(
-        self,
-        session: &mut impl Session,
-        life: Duration,
-    ) -> Result<(), DatabaseError> {
-        let batches = match session.dialect() {
-            Dialect::Postgres => {
-                vec![(hex_list(self.owners.keys()), hex_list(self.owners.values()))]
-            }
-            Dialect::Sqlite => self.owners.into_iter().collect(),
-        };
-        let sql = &session.dialect().receipts().keep_outline;
-        let millis = life.as_millis().to_string();
-        for (keys, owners) in batches {
-            let parameters = [keys.as_bytes(), owners.as_bytes(), millis.as_bytes()];
-            session.query(sql, &parameters).await?;
+    pub(super) fn is_of(&self, function: &Registered) -> bool {
+        match &*self.unit {
+            "" => self.id == function.name,
+            _ => self.id == function.id(),
         }
-        Ok(())
+    }
+
+    /// Whether the row is this program's. Other services can share the table and the prefix.
+    pub(super) fn belongs_to(&self, units: &Units) -> bool {
+        units.contains(&self.unit) || registry::functions().any(|it| self.is_of(it))
+    }
+
+    /// Whether the previous build of one of these units had the row's key.
+    pub(super) fn is_live_in(&self, units: &Units) -> bool {
+        !self.is_removed && units.contains(&self.unit)
     }
 }
 
-fn hex_list<'a>(texts: impl Iterator<Item = &'a String>) -> String {
-    texts.map(hex::encode).collect::<Vec<_>>().join(",")
+/// Returns the functions' rows that are missing or out of date.
+pub(super) fn changes(prefix: &str, units: &Units, known: &[Known]) -> Changes {
+    let key =
+        |unit: &str, id: &str, outline: &str| format!("{prefix}{OUTLINES}{unit} {id} = {outline}");
+    let live = |it: &Registered| (key(&it.unit(), &it.id(), it.outline), LIVE);
+    let mut changes: Changes = registry::functions().map(live).collect();
+    for row in known.iter().filter(|row| row.is_live_in(units)) {
+        let key = key(&row.unit, &row.id, &row.outline);
+        if changes.remove(&key).is_none() {
+            changes.insert(key, REMOVED);
+        }
+    }
+    changes
+}
+
+/// Writes the rows in the order of their keys, so that two processes cannot deadlock.
+pub(super) async fn commit(
+    session: &mut impl Session,
+    changes: &Changes,
+) -> Result<(), DatabaseError> {
+    for (key, owner) in changes {
+        let parameters = [key.as_bytes(), owner.as_bytes()];
+        session.query(KEEP_ROW, &parameters).await?;
+    }
+    session.commit().await
 }

@@ -1,8 +1,8 @@
-//! Refuses a program that would not find its idempotency records, because a result key or the prefix was edited.
+//! Refuses a program that would not find its idempotency records, because [a result key](edits) or [the prefix](prefixes)
+//! was edited.
 //!
-//! The table has [a row](known) for each function, with the *outline* of its result key, and one for each prefix.
-//! [`Program::compare`] checks all functions against them, for [edited keys](edits) and [a changed prefix](prefixes). This
-//! file decides when that happens: in `create_table`, and in a call whose table was not compared in the last hour.
+//! The *outlines* of the program's result keys are compared with [rows](known) that earlier builds have written. This file
+//! decides when: in `create_table`, or else before a manager's first call on each pool.
 
 mod edits;
 mod keys;
@@ -10,169 +10,128 @@ mod known;
 mod prefixes;
 mod program;
 
-use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+
+use tokio::sync::OnceCell;
 
 use super::failure::{Cause, refused};
-use super::limits::RowWait;
+use super::limits::{Limits, RowWait};
 use super::retry::TableLock;
-use super::tries::FirstStatements;
-use super::{DatabaseError, Session, receipt};
+use super::table::MAX_RETRIES;
+use super::tries::{FirstStatements, open};
+use super::{Database, DatabaseError, Session};
 use crate::error::LockError;
-use crate::options::LockOptions;
+use crate::lease::LeaseInner;
 use crate::quorum::Quorum;
+use crate::telemetry::log;
 use crate::util::mutex::Locked;
-use program::{Program, Refusals, Stage};
+use program::{Refusal, compare};
 
-/// How long this process trusts an acceptance. A row outlives its function's records by more than this.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
+const MAX_POOLS: usize = 4096;
 
-/// How long this process repeats a refusal without comparing again.
-const REFUSAL_INTERVAL: Duration = Duration::from_secs(5);
+type Verdict = OnceCell<Option<Refusal>>;
 
-/// How long a row lasts at least. Only a call knows how long its record is kept, and this covers a yearly job.
-const MIN_ROW_LIFE: Duration = Duration::from_secs(800 * 24 * 3600);
-
-const MAX_VERDICTS: usize = 65_536;
-
-/// The latest comparisons, by a hash of their program, pool and table.
-static VERDICTS: Mutex<BTreeMap<u64, Verdict>> = Mutex::new(BTreeMap::new());
-
-struct Verdict {
-    at: Instant,
-    /// How long the rows were kept for.
-    life: Duration,
-    refusals: Refusals,
+/// A manager's comparisons. A manager for tests makes none, because each test binary has other functions.
+#[derive(Debug, Default)]
+pub(crate) struct KeyCheck {
+    /// Whether the manager is installed or comes from `from_env`. Any other may have a second prefix on purpose.
+    pub(crate) is_of_process: AtomicBool,
+    by_pool: Mutex<HashMap<Option<usize>, Arc<Verdict>>>,
 }
 
-/// `table` is the table's id, which differs between schemas.
-fn verdict_id(program: Program<'_>, pool: Option<usize>, table: &[u8]) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one((program.identity(), pool, table))
-}
-
-fn remember(id: u64, quorum: &Quorum, life: Duration, refusals: Refusals) {
-    let at = quorum.runtime.now();
-    let mut verdicts = VERDICTS.locked();
-    if verdicts.len() >= MAX_VERDICTS {
-        verdicts.clear();
-    }
-    verdicts.insert(id, Verdict { at, life, refusals });
-}
-
-/// Compares the functions that use the process's manager, and returns a refusal as an error.
-pub(crate) async fn compare_at_startup(
-    session: &mut impl Session,
-    quorum: &Quorum,
-    pool: Option<usize>,
-) -> Result<(), DatabaseError> {
-    let program = Program::at_startup(quorum);
-    if program.functions().next().is_none() {
-        return Ok(());
-    }
-
-    let compared = async {
-        let table = session.query(session.dialect().table_id(), &[]).await?;
-        let refusals = program
-            .compare(session, Stage::Startup, MIN_ROW_LIFE)
-            .await?;
-        Ok::<_, DatabaseError>((table.unwrap_or_default(), refusals))
-    };
-    let (table, refusals) = match compared.await {
-        Ok(compared) => compared,
-        Err(error) if Cause::of(&error) == Cause::Down => return Err(error),
-        // This user may be one for migrations, which cannot write rows. The first call compares instead.
-        Err(_) => {
-            drop(session.rollback().await);
-            return Ok(());
-        }
-    };
-
-    if refusals.is_empty() {
-        remember(
-            verdict_id(program, pool, &table),
-            quorum,
-            MIN_ROW_LIFE,
-            refusals,
-        );
-        return Ok(());
-    }
-    // 55000 is `object_not_in_prerequisite_state`.
-    Err(DatabaseError::new(Some("55000"), refusals.summary()))
-}
-
-/// A comparison that a call needs before its body may run.
-pub(super) struct Comparison<'a> {
-    program: Program<'a>,
-    options: &'a LockOptions,
-    outline: &'static str,
-    life: Duration,
-    id: u64,
-}
-
-impl<'a> Comparison<'a> {
-    /// Returns `None` if the call's function takes no part, or was accepted recently.
-    pub(super) fn if_due(
-        quorum: &'a Quorum,
-        options: &'a LockOptions,
-        pool: Option<usize>,
-        table: &[u8],
-    ) -> Option<Self> {
-        let function = options.registered.filter(|it| it.uses_table())?;
-        let program = Program::of_call(quorum, function);
-        let comparison = Self {
-            program,
-            options,
-            outline: function.outline,
-            life: receipt::ttl(options).max(MIN_ROW_LIFE),
-            id: verdict_id(program, pool, table),
-        };
-        (comparison.recent() != Some(Ok(()))).then_some(comparison)
-    }
-
-    /// Returns the latest outcome for this function, unless that is too old.
-    fn recent(&self) -> Option<Result<(), Arc<str>>> {
-        let verdicts = VERDICTS.locked();
-        let verdict = verdicts.get(&self.id)?;
-        let outcome = verdict.refusals.outcome(self.outline);
-        let interval = match outcome {
-            Ok(()) => RECHECK_INTERVAL,
-            Err(_) => REFUSAL_INTERVAL,
-        };
-        let is_recent = self.program.quorum.runtime.since(verdict.at) < interval;
-        (is_recent && verdict.life >= self.life).then_some(outcome)
-    }
-
-    /// Runs in a short transaction of its own, so that no call waits for another's body.
-    pub(super) async fn run(
+impl KeyCheck {
+    /// Returns a refusal as an error, unless this build has started before.
+    pub(super) async fn at_startup(
         &self,
         session: &mut impl Session,
-    ) -> Result<Result<(), LockError>, DatabaseError> {
-        let outcome = if let Some(outcome) = self.recent() {
-            outcome
-        } else {
-            let refusals = self
-                .program
-                .compare(session, Stage::Call, self.life)
-                .await?;
-            let outcome = refusals.outcome(self.outline);
-            remember(self.id, self.program.quorum, self.life, refusals);
-            outcome
+        quorum: &Quorum,
+        pool: Option<usize>,
+    ) -> Result<(), DatabaseError> {
+        self.by_pool.locked().remove(&pool);
+        let mut retries = 0..MAX_RETRIES;
+        let refusal = loop {
+            let error = match compare(session, quorum, true).await {
+                Ok(refusal) => break refusal,
+                Err(error) => error,
+            };
+            drop(session.rollback().await);
+            match Cause::of(&error) {
+                Cause::Locked if retries.next().is_some() => {}
+                // This user may be one for migrations, or the SQLite file may be read-only.
+                Cause::ReadOnly | Cause::NoPermission => {
+                    log!(warn, %error, "cannot check for edited keys, so the first call does that");
+                    return Ok(());
+                }
+                _ => return Err(error),
+            }
         };
-        Ok(outcome.map_err(|reason| refused(self.options.first_key(), reason)))
+
+        if let Some(refusal) = refusal.as_ref().filter(|it| it.stops_startup) {
+            // 55000 is `object_not_in_prerequisite_state`.
+            return Err(DatabaseError::new(Some("55000"), &refusal.reason));
+        }
+        // If a call has compared in the meantime, its verdict is as recent as this one.
+        drop(self.verdict(pool).set(refusal));
+        Ok(())
+    }
+
+    /// Fails if the call's function is refused.
+    pub(crate) async fn before_call(
+        &self,
+        database: &impl Database,
+        lease: &LeaseInner,
+    ) -> Result<(), LockError> {
+        let (quorum, key) = (&lease.quorum, lease.options.first_key());
+        let function = lease.options.registered.filter(|it| it.uses_table);
+        let Some(function) = function.filter(|_| !quorum.risks.is_for_tests) else {
+            return Ok(());
+        };
+
+        let verdict = self.verdict(database.__pool_address());
+        if !verdict.initialized() {
+            let first_call = FirstCall {
+                quorum,
+                verdict: &verdict,
+                with_prefix: self.is_of_process.load(Ordering::Relaxed),
+            };
+            // A locked table does not mean that another caller is doing this call's work.
+            let mut limits = Limits::of(quorum, &lease.options);
+            limits.busy_after = None;
+            open(database, limits, &key, &first_call).await?;
+        }
+        let refusal = verdict.get().and_then(Option::as_ref);
+        let refusal = refusal.filter(|it| it.outlines.contains(function.outline));
+        refusal.map_or(Ok(()), |it| Err(refused(key, it.reason.clone())))
+    }
+
+    fn verdict(&self, pool: Option<usize>) -> Arc<Verdict> {
+        let mut by_pool = self.by_pool.locked();
+        if by_pool.len() > MAX_POOLS {
+            by_pool.clear();
+        }
+        Arc::clone(by_pool.entry(pool).or_default())
     }
 }
 
-impl FirstStatements for Comparison<'_> {
-    type Found = Result<(), LockError>;
+/// Compares once for all concurrent calls, each of which waits within its own limits.
+struct FirstCall<'a> {
+    quorum: &'a Quorum,
+    verdict: &'a Verdict,
+    with_prefix: bool,
+}
+
+impl FirstStatements for FirstCall<'_> {
+    type Found = ();
 
     async fn attempt(
         &self,
         session: &mut impl Session,
         _: &mut TableLock,
         _: RowWait,
-    ) -> Result<Self::Found, DatabaseError> {
-        self.run(session).await
+    ) -> Result<(), DatabaseError> {
+        let compared = compare(session, self.quorum, self.with_prefix);
+        self.verdict.get_or_try_init(|| compared).await.map(drop)
     }
 }

@@ -96,6 +96,10 @@ impl Project {
         fs::write(path, contents).unwrap();
     }
 
+    pub(super) fn remove(&self, path: &str) {
+        fs::remove_file(self.folder.path().join(path)).unwrap();
+    }
+
     /// Builds this `main.rs`, which must have no warning.
     pub(super) fn build(&self, source: &str) {
         self.write("src/main.rs", source);
@@ -105,7 +109,11 @@ impl Project {
 
     /// `nodes` is the value of `LOCK_NODES`.
     pub(super) fn command(&self, nodes: Option<&str>) -> Command {
-        let mut command = Command::new(target().join("debug").join(self.name));
+        Self::binary(self.name, nodes)
+    }
+
+    pub(super) fn binary(name: &str, nodes: Option<&str>) -> Command {
+        let mut command = Command::new(target().join("debug").join(name));
         command.env_clear().env("LOCK_NODE_TIMEOUT_MS", "5000");
         command.envs(
             nodes

@@ -1,8 +1,9 @@
-//! Builds of one service, with ordinary edits, start beside a replica of the first build.
+//! Builds of one package, with ordinary edits, start one after the other. Each that starts gets the retry of a payment.
 
 use super::Project;
 use lock_tests::Postgres;
 use lock_tests::processes::Peer;
+use std::process::Command;
 
 /// Each line of input is a payment's id.
 const SERVICE: &str = r#"
@@ -17,6 +18,7 @@ async fn top_up(db: &sqlx::PgPool, id: &str) -> anyhow::Result<()> {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let _locks = LockManager::from_env()?;
+    let _ = guide::refund;
     let db = sqlx::PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
     if let Err(error) = lock_runtime::transaction::create_table(&db).await {
         println!("{error}");
@@ -31,50 +33,95 @@ async fn main() -> anyhow::Result<()> {
 }
 "#;
 
-pub(super) async fn assert_edits_halt_the_rollout(project: &Project) {
-    let postgres = Postgres::start();
-    postgres.query("CREATE TABLE ledger ()");
-    let start = async |prefix: &str, accepted: &str| {
-        let mut command = project.command(Some("memory()"));
-        command.env("DATABASE_URL", postgres.url());
-        command.envs([("LOCK_PREFIX", prefix), ("LOCK_ACCEPT", accepted)]);
-        let mut replica = Peer::start(command);
-        (replica.line().await, replica)
-    };
-    let pay = async |replica: &mut Peer, id| {
-        replica.write_line(id);
+const LIBRARY: &str = r#"
+#[lock_runtime::distributed_lock(once_per = "refund:{id}", database = db, transaction = _tx)]
+pub async fn refund(db: sqlx::PgPool, id: u8) -> anyhow::Result<()> {
+    Ok(())
+}
+"#;
+
+/// A second binary, which has the library's functions but not those of `main.rs`.
+const MIGRATE: &str = r#"
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let _locks = lock_runtime::LockManager::from_env()?;
+    let _ = guide::refund;
+    let db = sqlx::PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
+    Ok(lock_runtime::transaction::create_table(&db).await?)
+}
+"#;
+
+struct Site(Postgres);
+
+impl Site {
+    fn command(&self, binary: &str, variables: &[(&str, &str)]) -> Command {
+        let mut command = Project::binary(binary, Some("memory()"));
+        command.env("DATABASE_URL", self.0.url());
+        command.env("LOCK_PREFIX", "shop:");
+        command.envs(variables.iter().copied());
+        command
+    }
+
+    fn migrate(&self) {
+        let output = self.command("migrate", &[]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    async fn assert_refused(&self, variables: &[(&str, &str)], part: &str) {
+        let line = Peer::start(self.command("guide", variables)).line().await;
+        assert!(line.contains(part), "{line}");
+    }
+
+    /// Starts the service, and sends it the same payment as always. `payments` have then been made in all.
+    async fn assert_starts(&self, variables: &[(&str, &str)], payments: &str) {
+        let mut replica = Peer::start(self.command("guide", variables));
+        replica.expect("ready").await;
+        replica.write_line("1");
         replica.expect("paid").await;
-    };
-    let assert_start = async |prefix, accepted, expected| {
-        let (line, _) = start(prefix, accepted).await;
-        assert!(line.contains(expected), "{line}");
-    };
+        assert_eq!(self.0.query("SELECT count(*) FROM ledger"), payments);
+    }
+}
+
+pub(super) async fn assert_edits_halt_the_rollout(project: &Project) {
+    let site = Site(Postgres::start());
+    site.0.query("CREATE TABLE ledger ()");
+    project.write("src/lib.rs", LIBRARY);
+    project.write("src/bin/migrate.rs", MIGRATE);
 
     project.build(SERVICE);
-    let (_, mut old) = start("shop:", "").await;
-    pay(&mut old, "1").await;
-    assert_start("shop:", "", "ready").await;
-    assert_start("store:", "", "LOCK_ACCEPT=new-prefix").await;
-    assert_start("", "no-prefix", "was `shop:`").await;
-    assert_start("staging:", "new-prefix", "ready").await;
+    site.assert_starts(&[], "1").await;
+    site.migrate();
+    let store = [("LOCK_PREFIX", "store:"), ("LOCK_ACCEPT", "")];
+    site.assert_refused(&store, "LOCK_ACCEPT=new-prefix").await;
+    site.assert_refused(&[("LOCK_PREFIX", "")], "prefix `shop:`")
+        .await;
 
-    let edited = SERVICE.replace("topup:", "credit:");
-    let renamed = |source: &str| source.replace("top_up", "credit");
-    for (source, expected) in [
-        (edited.clone(), "was `topup:*` and is now `credit:*`"),
-        (renamed(&edited), "`topup:*` is gone"),
-        (renamed(SERVICE), "ready"),
-        (
-            edited.replace("ttl =", r#"name = "credit", ttl ="#),
-            "ready",
-        ),
-        // After that removal, a rollback works, and an edit of the old function is still refused.
-        (edited.replace("credit:", "wallet:"), "was `topup:*`"),
-        (SERVICE.to_owned(), "ready"),
-    ] {
-        project.build(&source);
-        assert_start("shop:", "", expected).await;
-        pay(&mut old, "1").await;
-    }
-    assert_eq!(postgres.query("SELECT count(*) FROM ledger"), "1");
+    // The library gains a function, while the function of `main.rs` is renamed with its key.
+    let payout = LIBRARY.replace("refund", "payout");
+    project.write("src/lib.rs", &format!("{LIBRARY}{payout}"));
+    project.build(
+        &SERVICE
+            .replace("topup:", "credit:")
+            .replace("top_up", "credit"),
+    );
+    site.migrate();
+    site.assert_refused(&[], "has lost the key `topup:*`").await;
+
+    // A function may be renamed and get a `name`, but one find-and-replace must not change that name and the key.
+    let named = SERVICE.replace("ttl =", r#"name = "topup", ttl ="#);
+    project.build(&named.replace("top_up", "credit"));
+    site.assert_starts(&[], "1").await;
+    project.build(&named.replace("topup", "wallet"));
+    site.assert_refused(&[], "LOCK_RETIRED_KEYS=topup:_").await;
+    site.assert_starts(&[("LOCK_RETIRED_KEYS", "topup:_")], "2")
+        .await;
+
+    // The rollback finds the first payment again.
+    project.build(&named);
+    site.assert_starts(&[], "2").await;
+    let staging = [("LOCK_PREFIX", "staging:"), ("LOCK_ACCEPT", "new-prefix")];
+    site.assert_starts(&staging, "3").await;
+
+    project.remove("src/lib.rs");
+    project.remove("src/bin/migrate.rs");
 }
