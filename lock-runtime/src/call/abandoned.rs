@@ -8,17 +8,16 @@ use std::sync::Arc;
 
 use crate::error::LockError;
 use crate::lease::current;
+use crate::manager::abandoned::HandlerId;
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::{LockOptions, OnCancel};
+use crate::options::LockOptions;
 
 const MAX_ABANDONED: usize = 32;
 
 /// Refuses a handler's call while too many of its bodies lack a caller. A nested call is part of work that has started.
 pub(super) fn check(manager: &ManagerInner, options: &LockOptions) -> Result<(), LockError> {
-    if options.on_cancel != OnCancel::Handler
-        || current::innermost().is_some()
-        || manager.abandoned.excess(options.name) < MAX_ABANDONED
-    {
+    let count = id(options).map_or(0, |handler| manager.abandoned.count(handler));
+    if count < MAX_ABANDONED || current::innermost().is_some() {
         return Ok(());
     }
     let reason = format!(
@@ -28,35 +27,46 @@ pub(super) fn check(manager: &ManagerInner, options: &LockOptions) -> Result<(),
     Err(LockError::overloaded(&options.first_key(), reason))
 }
 
+fn id(options: &LockOptions) -> Option<HandlerId> {
+    Some((options.name, options.handler_location?))
+}
+
 /// The count of one handler in its manager.
 pub(super) struct Bound {
     manager: Arc<ManagerInner>,
-    name: &'static str,
+    handler: HandlerId,
 }
 
 impl Bound {
     pub(super) fn of(request: &LockRequest) -> Option<Self> {
         Some(Self {
             manager: request.find_manager().ok()?,
-            name: request.options.name,
+            handler: id(&request.options)?,
         })
     }
 
     pub(super) fn count_answer(self) {
-        self.manager.abandoned.offset(self.name);
+        self.manager.abandoned.offset(self.handler);
     }
 
     pub(super) fn count_abandoned(self) -> Abandoned {
-        self.manager.abandoned.add(self.name);
-        Abandoned(self)
+        let number = self.manager.abandoned.add(self.handler);
+        Abandoned {
+            bound: self,
+            number,
+        }
     }
 }
 
-/// Counts a body until this value is dropped.
-pub(super) struct Abandoned(Bound);
+/// Counts a body until this value is dropped, or a later call offsets it.
+pub(super) struct Abandoned {
+    bound: Bound,
+    number: u64,
+}
 
 impl Drop for Abandoned {
     fn drop(&mut self) {
-        self.0.manager.abandoned.remove(self.0.name);
+        let Bound { manager, handler } = &self.bound;
+        manager.abandoned.remove(*handler, self.number);
     }
 }

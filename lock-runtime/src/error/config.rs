@@ -51,7 +51,7 @@ pub enum ConfigError {
     #[error(
         "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run. \
          If both handle the same requests, as behind a feature flag, give them the same `name`, because a new key would pay twice. \
-         If the new function does different work, give it its own key",
+         If the new function does different work, give it its own key. If both are already deployed, see docs/reference/errors.md",
         functions[0], functions[1]
     )]
     #[non_exhaustive]

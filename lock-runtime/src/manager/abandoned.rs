@@ -1,46 +1,46 @@
-//! Counts the bodies of each handler that run without a caller.
+//! Tracks the bodies of each handler that run without a caller, and that no later call has offset.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::panic::Location;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::util::mutex::Locked;
 
-/// The counts by the handler's name. A handler without such a body has no entry.
-#[derive(Debug, Default)]
-pub(crate) struct AbandonedBodies(Mutex<HashMap<&'static str, Counts>>);
+/// A handler's name and the place of its attribute. Several handlers can have one name.
+pub(crate) type HandlerId = (&'static str, &'static Location<'static>);
 
 #[derive(Debug, Default)]
-struct Counts {
-    running: usize,
-    /// How many of them no later call has offset.
-    excess: usize,
+pub(crate) struct AbandonedBodies {
+    /// The numbers of each handler's bodies.
+    by_handler: Mutex<HashMap<HandlerId, BTreeSet<u64>>>,
+    next_number: AtomicU64,
 }
 
 impl AbandonedBodies {
-    pub(crate) fn excess(&self, name: &str) -> usize {
-        self.0.locked().get(name).map_or(0, |it| it.excess)
+    pub(crate) fn count(&self, handler: HandlerId) -> usize {
+        let by_handler = self.by_handler.locked();
+        by_handler.get(&handler).map_or(0, BTreeSet::len)
     }
 
-    pub(crate) fn add(&self, name: &'static str) {
-        let mut handlers = self.0.locked();
-        let counts = handlers.entry(name).or_default();
-        counts.running += 1;
-        counts.excess += 1;
+    /// Returns the body's number.
+    pub(crate) fn add(&self, handler: HandlerId) -> u64 {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let mut by_handler = self.by_handler.locked();
+        by_handler.entry(handler).or_default().insert(number);
+        number
     }
 
-    /// Counts a call that has ended while its caller was still waiting.
-    pub(crate) fn offset(&self, name: &str) {
-        if let Some(counts) = self.0.locked().get_mut(name) {
-            counts.excess = counts.excess.saturating_sub(1);
+    /// Stops counting the oldest body, because a call has ended while its caller was still waiting.
+    pub(crate) fn offset(&self, handler: HandlerId) {
+        if let Some(numbers) = self.by_handler.locked().get_mut(&handler) {
+            numbers.pop_first();
         }
     }
 
-    pub(crate) fn remove(&self, name: &'static str) {
-        let mut handlers = self.0.locked();
-        if let Some(counts) = handlers.remove(name).filter(|it| it.running > 1) {
-            let running = counts.running - 1;
-            let excess = counts.excess.min(running);
-            handlers.insert(name, Counts { running, excess });
+    pub(crate) fn remove(&self, handler: HandlerId, number: u64) {
+        if let Some(numbers) = self.by_handler.locked().get_mut(&handler) {
+            numbers.remove(&number);
         }
     }
 }

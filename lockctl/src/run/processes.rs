@@ -173,9 +173,12 @@ impl Processes {
         let mut warnings = Vec::new();
         if !killed.is_empty() || !self.group.is_empty() {
             let names = self.names(&killed);
-            warnings.push(format!(
-                "background processes of the command were killed: {names}; {REMEDY}"
-            ));
+            let warning = format!("background processes of the command were killed: {names}");
+            // These probably waited for the daemons, whose warning has the remedy.
+            warnings.push(match self.describe_daemons() {
+                Some(_) => warning,
+                None => format!("{warning}; {REMEDY}"),
+            });
         }
         if !spared.is_empty() {
             let names = self.names(&spared);

@@ -171,6 +171,12 @@ async fn a_step_that_survives_an_interrupted_command_is_named_if_that_has_failed
         ("", Signal::SIGHUP, true),
         ("", Signal::SIGINT, true),
         (r#"trap "exit 1" INT;"#, Signal::SIGINT, true),
+        // Like `su`, this process ignores the signal and is killed.
+        (
+            r#"trap "" HUP; sleep 100 & trap - HUP;"#,
+            Signal::SIGHUP,
+            true,
+        ),
         (r#"trap "exit 0" HUP;"#, Signal::SIGHUP, false),
     ] {
         let script = format!(r#"{trap} setsid -f sh -c "$STEP"; while :; do sleep 0.1; done"#);
@@ -183,6 +189,7 @@ async fn a_step_that_survives_an_interrupted_command_is_named_if_that_has_failed
         for part in [&format!("(pid {step})"), "outlive the lock", "`su -c`"] {
             assert_eq!(output.contains(part), is_named, "{trap} {sent}: {output}");
         }
+        assert!(!output.contains("with `setsid`"), "{output}");
     }
 }
 

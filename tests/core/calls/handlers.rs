@@ -331,3 +331,43 @@ async fn a_handler_that_would_answer_a_refusal_with_200_has_no_bound() {
     assert_all_finish!(-> Accepted);
     assert_all_finish!(-> impl IntoResponse);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_counts_only_while_its_own_bodies_run() {
+    let locks = LockManager::in_memory();
+    let call = |id, limit| timeout(limit, locks.scope(ask_vendor(Path(id))));
+    for id in 0..40 {
+        call(id * 10, SECOND / 100).await.unwrap_err();
+        call(1, SECOND).await.unwrap().unwrap();
+    }
+
+    let burst = (0..40).map(|id| call(id * 10 + 2, SECOND / 100));
+    futures_util::future::join_all(burst).await;
+    let error = call(1, SECOND).await.unwrap().unwrap_err();
+    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    sleep(SECOND).await;
+    call(1, SECOND).await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_with_one_name_have_their_own_bounds() {
+    #[distributed_lock(key = "hangs:{id}", name = "shared")]
+    async fn hangs(Path(id): Path<u32>) -> Result<(), LockError> {
+        sleep(SECOND * 20).await;
+        Ok(())
+    }
+
+    #[distributed_lock(key = "hook", name = "shared", on_busy = skip)]
+    async fn hook(State(shop): State<Shop>) {
+        shop.write_twice(1).await.unwrap();
+    }
+
+    let (locks, shop) = (LockManager::in_memory(), Shop::default());
+    for id in 0..32 {
+        let call = locks.scope(hangs(Path(id)));
+        timeout(SECOND / 100, call).await.unwrap_err();
+    }
+    locks.scope(hangs(Path(32))).await.unwrap_err();
+    locks.scope(hook(State(shop.clone()))).await;
+    assert_eq!(shop.0.load(SeqCst), 2);
+}

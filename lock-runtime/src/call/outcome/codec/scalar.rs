@@ -140,3 +140,29 @@ fn split_digits(text: &str) -> (&str, &str) {
     let end = text.find(|it: char| !it.is_ascii_digit());
     text.split_at(end.unwrap_or(text.len()))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+    use std::time::Instant;
+
+    use super::*;
+
+    /// Hex has an `e` every few bytes, so a cost for the rest of the string would be quadratic.
+    #[test]
+    fn reading_an_exponent_does_not_visit_the_rest_of_the_string() {
+        // The fastest of many calls does not depend on the machine's load.
+        let fastest = |rest: usize| {
+            let text = format!("e7{}", "a".repeat(rest));
+            let time = |_| {
+                let began = Instant::now();
+                assert!(matches!(read_power(black_box(&text)), Some((7, _))));
+                began.elapsed().as_nanos().max(100)
+            };
+            (0..200).map(time).min().expect("there are calls")
+        };
+
+        let (short, long) = (fastest(10), fastest(50_000_000));
+        assert!(long < short * 50, "{short} ns and {long} ns");
+    }
+}
