@@ -161,14 +161,12 @@ async fn a_retired_key_overrides_the_check_for_that_key_alone() {
     // A backup from before an earlier edit is restored.
     postgres.query(EDIT);
 
-    let error = start_with("other:_").await.unwrap_err();
+    let error = start_with("other:_,outlined:_").await.unwrap_err();
     let [restore, retire] = ["restore the key", r#"`.retired_keys("former:_,other:_")`"#];
     assert!(error.find(restore).unwrap() < error.find(retire).unwrap());
     start_with("former:_,other:_").await.unwrap();
     start_with("").await.unwrap();
-    assert_eq!(warnings("key"), 0);
-
-    start_with(" outlined:* ").await.unwrap();
+    assert_eq!(warnings("key"), 1);
     assert_eq!(warnings("a retired key is in use"), 1);
 }
 

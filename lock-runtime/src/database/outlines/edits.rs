@@ -34,12 +34,6 @@ impl Program<'_> {
             );
         }
 
-        let is_missing =
-            |row: &&Known| !self.outlines.contains(&*row.outline) && !is_retired(&row.outline);
-        let mut missing: Vec<_> = known.iter().filter(is_missing).collect();
-        if missing.is_empty() {
-            return Ok(None);
-        }
         let mut gained = self.gained(session, known).await?;
         if gained.is_empty() {
             return Ok(None);
@@ -47,11 +41,14 @@ impl Program<'_> {
 
         // Even a function that has left for a while must return with its key.
         let is_edited = |row: &Known| gained.iter().any(|it| row.is_of(it.function));
-        missing.retain(|row| row.is_live_in(&self.units) || is_edited(row));
+        let is_lost = |row: &&Known| {
+            !self.outlines.contains(&*row.outline)
+                && (row.is_live_in(&self.units) || is_edited(row))
+        };
         let mut lost = Vec::new();
-        for row in missing {
+        for row in known.iter().filter(is_lost) {
             let found = sample(session, prefix, &row.outline).await?;
-            lost.extend(found.may_have_records().then_some(row));
+            lost.extend((found.may_have_records() && !is_retired(&row.outline)).then_some(row));
         }
         if lost.is_empty() {
             return Ok(None);
@@ -84,6 +81,8 @@ impl Program<'_> {
         session: &mut impl Session,
         known: &[Known],
     ) -> Result<Vec<Gained>, DatabaseError> {
+        let mut all = self.outlines.clone();
+        all.extend(known.iter().map(|row| &*row.outline));
         let mut gained = Vec::new();
         for function in registry::functions() {
             let mut rows = known.iter().filter(|row| row.outline == function.outline);
@@ -91,8 +90,10 @@ impl Program<'_> {
                 continue;
             }
 
-            let has_row = rows.next().is_some();
-            let has_records = self.has_records(session, known, function.outline).await?;
+            // Only a record that fits no other outline shows that this one has been in use.
+            let is_own = |key: &String| all.iter().filter(|it| fits(it, key)).count() == 1;
+            let found = sample(session, &self.quorum.prefix, function.outline).await?;
+            let (has_row, has_records) = (rows.next().is_some(), found.keys.iter().any(is_own));
             // A key with records but no row is already deployed, by a build that could not write the row.
             if has_row || !has_records {
                 gained.push(Gained {
@@ -105,23 +106,9 @@ impl Program<'_> {
         Ok(gained)
     }
 
-    /// Whether a record fits this outline and no other.
-    async fn has_records(
-        &self,
-        session: &mut impl Session,
-        known: &[Known],
-        outline: &str,
-    ) -> Result<bool, DatabaseError> {
-        let found = sample(session, &self.quorum.prefix, outline).await?;
-        let all = known.iter().map(|row| &*row.outline);
-        let all = all.chain(self.outlines.iter().copied());
-        let others: Vec<_> = all.filter(|it| *it != outline).collect();
-        let is_own = |key: &String| !others.iter().any(|it| fits(it, key));
-        Ok(found.keys.iter().any(is_own))
-    }
-
     fn explain_edit(&self, lost: &[&Known], gained: &[Gained]) -> String {
         let mut retired = self.quorum.risks.retired.clone();
+        retired.retain(|key| self.outlines.iter().all(|it| retired_form(it) != *key));
         retired.extend(lost.iter().map(|row| retired_form(&row.outline)));
         let retired = Vec::from_iter(retired).join(",");
         let setting = if self.quorum.risks.accepted.reads_variables {
@@ -130,8 +117,8 @@ impl Program<'_> {
             format!("call `.retired_keys(\"{retired}\")`")
         };
         format!(
-            "this build has lost the key {}, which has records, and has gained {}. If that is an edit, restore the key, or \
-             finished work is done again. If the old work has ended for good, or on a developer's machine, {setting}",
+            "this build has lost the key {}, which has records, and has gained {}. If that is an edit or its rollback, restore \
+             the key, or finished work is done again. If the old work has ended for good, or on a developer's machine, {setting}",
             list(lost.iter().map(|row| &*row.outline).collect()),
             list(gained.iter().map(|it| it.function.outline).collect())
         )

@@ -20,7 +20,7 @@ pub(super) type Units = BTreeSet<String>;
 /// A function's row.
 pub(super) struct Known {
     /// See [`Registered::unit`]. It is empty before format 9, so neither version changes the other's rows.
-    unit: String,
+    pub(super) unit: String,
     /// See [`Registered::id`]. Before format 9, this is the function's name.
     id: String,
     pub(super) outline: String,

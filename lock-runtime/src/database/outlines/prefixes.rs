@@ -30,8 +30,13 @@ impl Program<'_> {
         let is_of_process = |prefix: &str, row: &Known| {
             (listed.contains(prefix) || row.is_format_7) && row.belongs_to(&self.units)
         };
+        // A binary for migrations has only the library's functions, so its start says nothing about the others.
+        let has_started = |unit: &String| {
+            let mut rows = known.iter().filter(|row| is_of_process(own, row));
+            rows.any(|row| row.unit.is_empty() || row.unit == *unit)
+        };
         if self.quorum.risks.accepted.contains(Risk::NewPrefix)
-            || known.iter().any(|row| is_of_process(own, row))
+            || self.units.iter().all(has_started)
         {
             return Ok(None);
         }

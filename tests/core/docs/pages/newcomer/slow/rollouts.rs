@@ -62,8 +62,8 @@ impl Site {
         command
     }
 
-    fn migrate(&self) {
-        let output = self.command("migrate", &[]).output().unwrap();
+    fn migrate(&self, variables: &[(&str, &str)]) {
+        let output = self.command("migrate", variables).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
@@ -90,8 +90,9 @@ pub(super) async fn assert_edits_halt_the_rollout(project: &Project) {
 
     project.build(SERVICE);
     site.assert_starts(&[], "1").await;
-    site.migrate();
+    site.migrate(&[]);
     let store = [("LOCK_PREFIX", "store:"), ("LOCK_ACCEPT", "")];
+    site.migrate(&store);
     site.assert_refused(&store, "LOCK_ACCEPT=new-prefix").await;
     site.assert_refused(&[("LOCK_PREFIX", "")], "prefix `shop:`")
         .await;
@@ -104,7 +105,7 @@ pub(super) async fn assert_edits_halt_the_rollout(project: &Project) {
             .replace("topup:", "credit:")
             .replace("top_up", "credit"),
     );
-    site.migrate();
+    site.migrate(&[]);
     site.assert_refused(&[], "has lost the key `topup:*`").await;
 
     // A function may be renamed and get a `name`, but one find-and-replace must not change that name and the key.
