@@ -26,6 +26,7 @@ impl Service {
                         ),
                         "report",
                         ::lock_runtime::__private::module_path!(),
+                        ::lock_runtime::__private::core::option_env!("CARGO_BIN_NAME"),
                         ::lock_runtime::__private::concat!(
                             ::lock_runtime::__private::file!(), ":",
                             ::lock_runtime::__private::line!()

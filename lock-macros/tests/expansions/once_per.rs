@@ -48,12 +48,13 @@ impl Service {
                         ),
                         "debit:*:*",
                         ::lock_runtime::__private::module_path!(),
+                        ::lock_runtime::__private::core::option_env!("CARGO_BIN_NAME"),
                         ::lock_runtime::__private::concat!(
                             ::lock_runtime::__private::file!(), ":",
                             ::lock_runtime::__private::line!()
                         ),
                     )
-                    .in_transaction();
+                    .in_table();
                 ::lock_runtime::__private::submit!(__LOCK_FUNCTION);
                 &__LOCK_FUNCTION
             });
