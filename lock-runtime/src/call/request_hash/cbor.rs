@@ -3,6 +3,8 @@
 //! `ciborium` encodes each number and string. Its serializer cannot encode the collections, because they need a definite
 //! length even if serde gives none, and the entries of maps and structs must be sorted by their encoded keys.
 
+use std::any::type_name;
+use std::collections::HashSet;
 use std::io;
 
 use serde::de::value::Error;
@@ -118,6 +120,13 @@ impl io::Write for Encoder {
     }
 }
 
+/// Whether `I` is `&HashSet<T>` with the default hasher. Another hasher can have a stable order, which stored hashes
+/// contain. serde reveals only the name of the type, and its items are `&T`.
+fn is_hash_set<I: IntoIterator>() -> bool {
+    let of_references = type_name::<&HashSet<I::Item>>().split_once("<&");
+    of_references.is_some() && of_references == type_name::<I>().split_once('<')
+}
+
 macro_rules! scalars {
     ($($method:ident($type:ty)),+) => {$(
         fn $method(self, value: $type) -> Result {
@@ -186,6 +195,29 @@ impl<'a> Serializer for &'a mut Encoder {
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Array<'a>> {
         Ok(self.array(false))
+    }
+
+    /// Sorts the items of a `HashSet`, because its order differs in a retry.
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result {
+        let is_unordered = is_hash_set::<I>();
+        let mut array = self.array(false);
+        let mut ranges = Vec::new();
+        for item in items {
+            let start = array.encoder.bytes.len();
+            SerializeSeq::serialize_element(&mut array, &item)?;
+            if is_unordered {
+                ranges.push(start..array.encoder.bytes.len());
+            }
+        }
+
+        if is_unordered {
+            let bytes = &mut array.encoder.bytes;
+            let mut items: Vec<_> = ranges.into_iter().map(|range| &bytes[range]).collect();
+            items.sort_unstable();
+            let sorted = items.concat();
+            bytes[array.start..].copy_from_slice(&sorted);
+        }
+        array.finish()
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Array<'a>> {

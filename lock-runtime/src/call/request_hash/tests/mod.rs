@@ -1,5 +1,6 @@
 //! Compares the hashes with those in stored results, which this reference computes from a tree of `ciborium` values.
 
+mod sets;
 mod shape;
 mod without_nones;
 
