@@ -1,5 +1,7 @@
 //! Lock keys, and conversions into them.
 
+pub(crate) mod list;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -25,10 +25,10 @@ const SYNTAXES: [(&str, &str); 11] = [
 impl Keys {
     pub(crate) fn check_foreign_placeholders(&self, parameters: &[Ident]) -> Result<()> {
         for key in self.as_slice() {
-            let (literal, texts, used) = match key {
+            let (literal, texts, used) = match key.template() {
                 Key::Text(literal) => (literal, vec![literal.value()], &[][..]),
                 Key::Format(literal, _, used) => (literal, texts(&literal.value()), &used[..]),
-                Key::Expr(_) => continue,
+                Key::Expr(_) | Key::Each(_) => continue,
             };
             for name in parameters.iter().map(|name| name.unraw().to_string()) {
                 let mut found = texts.iter().flat_map(|text| find(text, &name));

@@ -17,7 +17,7 @@ macro_rules! same_as_format {
                 assert!(arguments.is_empty(), "{}", $literal);
                 assert!(!format!($literal).is_empty());
             }
-            Ok(Key::Expr(_)) => panic!("{} was not read as a template", $literal),
+            Ok(Key::Expr(_) | Key::Each(_)) => panic!("{} was not read as a template", $literal),
             Err(error) => panic!("{}: {error}", $literal),
         })*
     };

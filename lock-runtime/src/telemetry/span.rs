@@ -4,7 +4,6 @@
 //! If no subscriber is interested, there is no span. A subscriber can log a line when a span is opened, entered, left or
 //! closed, so each of these steps contains its panic.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +17,7 @@ use tracing::subscriber::NoSubscriber;
 
 use super::{AcquisitionOutcome, Watched, contain_panic, log};
 use crate::key::LockKey;
-use crate::util::fmt::Escaped;
+use crate::key::list::FirstKeys;
 use crate::util::time;
 
 /// Whether a tracing subscriber is active. Without one, tracing forwards its events to the `log` crate.
@@ -61,7 +60,7 @@ impl CallSpan {
             return Self(None);
         };
         // Asking whether `DEBUG` is enabled would disturb per-layer filters, as `stderr.rs` explains.
-        let key = Watched::new(Keys(keys));
+        let key = Watched::new(FirstKeys(keys));
         log!(debug, target: "lock_runtime", name, %key, "call started");
         if key.was_formatted() {
             span.record("key", display(key));
@@ -110,18 +109,6 @@ impl CallSpan {
         if let Some(open) = &self.0 {
             open.end(outcome);
         }
-    }
-}
-
-struct Keys<'a>(&'a [LockKey]);
-
-impl fmt::Display for Keys<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, key) in self.0.iter().enumerate() {
-            let separator = if index == 0 { "" } else { ", " };
-            write!(f, "{separator}{}", Escaped(key.as_str()))?;
-        }
-        Ok(())
     }
 }
 

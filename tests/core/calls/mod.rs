@@ -4,6 +4,7 @@ mod advice;
 mod attribute;
 mod bad_input;
 mod braces;
+mod carts;
 mod cut_off;
 mod dropped_manager;
 mod error_sources;

@@ -86,7 +86,7 @@ fn body_takes(parameter: &PatType, function: &Function, keys: &Keys) -> bool {
     }
 
     let names = params::names(original);
-    if names.iter().any(|name| keys.moves(name)) {
+    if names.iter().any(|name| keys.has_variable_as_key(name)) {
         return false;
     }
 

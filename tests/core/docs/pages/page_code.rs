@@ -30,6 +30,7 @@ const EXCERPTS: [(&str, &[&str]); 9] = [
             "tests/extended/docs/transactions/purchase.rs",
             "tests/extended/docs/transactions/bank.rs",
             "tests/extended/docs/transactions/transfer.rs",
+            "tests/extended/docs/transactions/cart.rs",
             "tests/orms/tests/orms/sqlx_test.rs",
         ],
     ),

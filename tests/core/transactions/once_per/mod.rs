@@ -3,6 +3,7 @@
 mod advice;
 mod amounts;
 mod borrows;
+mod carts;
 mod large;
 mod lock_key;
 mod ordinary;

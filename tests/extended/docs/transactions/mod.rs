@@ -2,6 +2,7 @@
 
 mod bookings;
 mod calls;
+mod carts;
 mod drivers;
 mod erasure;
 mod extension;
@@ -75,6 +76,7 @@ fn the_pages_print_these_recipes() {
         (recipes, include_str!("webhook.rs")),
         (recipes, include_str!("subscription.rs")),
         (recipes, include_str!("transfer.rs")),
+        (recipes, include_str!("cart.rs")),
         (recipes, include_str!("enqueue.rs")),
         (recipes, include_str!("outbox.rs")),
         (recipes, include_str!("ship.rs")),

@@ -1,5 +1,7 @@
-//! A replica that tests can kill. It makes the calls of `calls.rs`, or relays the outbox with the argument `relay`.
+//! A replica that tests can kill. It makes the calls of `calls.rs`, relays the outbox with the argument `relay`,
+//! or sells carts with `carts`.
 
+mod box_office;
 mod calls;
 
 use calls::{pay, transfer, webhook};
@@ -25,6 +27,9 @@ async fn main() -> anyhow::Result<()> {
     if args().any(|argument| argument == "relay") {
         start_relay(&locks, db);
         return std::future::pending().await;
+    }
+    if args().any(|argument| argument == "carts") {
+        return box_office::serve(&db, args().any(|argument| argument == "control")).await;
     }
     tokio::try_join!(
         pay::call(db.clone()),

@@ -1,0 +1,64 @@
+//! Lists of keys: those of an attribute with a loop, and the few that a log line shows.
+
+use std::fmt;
+
+use super::LockKey;
+use crate::util::fmt::Escaped;
+
+/// The most lock keys of one attribute, including duplicates. They often come from a client, and are locked before the
+/// body can validate them.
+pub(crate) const MAX_ATTRIBUTE_KEYS: usize = 1024;
+
+const MAX_SHOWN: usize = 4;
+
+/// Collects the keys of an attribute with a loop.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct KeyList(Vec<LockKey>);
+
+impl KeyList {
+    /// Adds a key, even if it is a duplicate.
+    pub fn push(&mut self, key: LockKey) {
+        self.0.push(key);
+    }
+
+    /// Whether the call will be refused, even if one of these keys is its result key.
+    #[must_use]
+    pub fn is_too_long(&self) -> bool {
+        self.0.len() > MAX_ATTRIBUTE_KEYS + 1
+    }
+
+    /// Returns the keys in the order of the attribute.
+    #[must_use]
+    pub fn into_keys(self) -> Vec<LockKey> {
+        self.0
+    }
+}
+
+/// Formats the first few keys.
+pub(crate) struct FirstKeys<'a>(pub(crate) &'a [LockKey]);
+
+impl fmt::Display for FirstKeys<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, key) in self.0.iter().take(MAX_SHOWN).enumerate() {
+            let separator = if index == 0 { "" } else { ", " };
+            write!(f, "{separator}{}", Escaped(key.as_str()))?;
+        }
+        match self.0.len().saturating_sub(MAX_SHOWN) {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+impl fmt::Debug for FirstKeys<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut list = f.debug_list();
+        list.entries(self.0.iter().take(MAX_SHOWN));
+        if self.0.len() > MAX_SHOWN {
+            list.finish_non_exhaustive()
+        } else {
+            list.finish()
+        }
+    }
+}
