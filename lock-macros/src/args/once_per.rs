@@ -156,8 +156,8 @@ pub(super) fn apply_defaults(options: &mut Options, seen: &[Ident], position: Sp
         options.wait = Wait::AtMost(Time::Known(DEFAULT_WAIT, position));
     }
     // A function without `transaction` may hold a lock key, and only Redis knows that.
-    options.locks_rows = !has(seen, "redis") && (has(seen, "key") || has(seen, "keys"));
-    if !has(seen, "redis") && !options.locks_rows || options.redis_unused.is_some() {
+    let has_lock_key = has(seen, "key") || has(seen, "keys");
+    if !has(seen, "redis") && !has_lock_key || options.redis_unused.is_some() {
         options.redis_optional = Some(position);
     }
     if !has(seen, "release") {

@@ -50,8 +50,6 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
         if let Some(position) = options.once_per {
             let once = if options.redis_unused.is_some() {
                 quote_spanned!(Span::mixed_site()=> __lock_once.without_redis())
-            } else if options.locks_rows {
-                quote_spanned!(Span::mixed_site()=> __lock_once.with_row_locks())
             } else {
                 quote_spanned!(Span::mixed_site()=> __lock_once)
             };

@@ -33,7 +33,7 @@ impl Service {
         ];
         let __lock_request = ::lock_runtime::__private::request(__lock_name, __lock_keys)
             .remember(::lock_runtime::__private::Duration::from_millis(31536000000u64))
-            .for_once_per(__lock_once.with_row_locks())
+            .for_once_per(__lock_once)
             .without_lease()
             .template("debit:*:*")
             .wait(::lock_runtime::__private::Duration::from_millis(5000u64))

@@ -4,14 +4,18 @@
 
 pub(crate) mod result;
 
+use std::any::type_name;
 use std::sync::Arc;
 
 use serde::Serialize;
 
 use super::Remember;
 use super::request_hash::Parameters;
+use crate::idempotency_key::IdempotencyKey;
 use crate::manager::LockRequest;
 use crate::options::RedisUse;
+
+const REQUIRE_KEY: &str = "require a key from the client, because a random one in its place gives up the protection against retries";
 
 /// Collects the template's values and the parameters of one call.
 #[derive(Debug, Default)]
@@ -22,6 +26,10 @@ pub struct OncePer {
     request_error: Option<Arc<str>>,
     /// Why the first invalid value cannot be part of the key.
     key_error: Option<Arc<str>>,
+    /// The name of the latest placeholder, if its value is empty.
+    empty_placeholder: Option<&'static str>,
+    /// Whether a placeholder is an `IdempotencyKey`, which identifies the request whatever the others are.
+    has_client_key: bool,
     redis: RedisUse,
 }
 
@@ -38,14 +46,18 @@ impl OncePer {
 
     /// Returns the text for a placeholder. It does not use `Display`, which can change without notice, for example when
     /// an id becomes a newtype.
-    pub fn placeholder<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> String {
-        string_or_integer(value).unwrap_or_else(|| {
+    pub fn placeholder<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> String {
+        let text = string_or_integer(value).unwrap_or_else(|| {
             let reason = format!(
-                "`{{{name}}}` in `once_per` must serialize as a string or an integer; name one of its fields, or unwrap it before the call"
+                "`{{{name}}}` in `once_per` must serialize as a string or an integer; for a struct, name one of its fields; for `None`, {REQUIRE_KEY}"
             );
             self.key_error.get_or_insert(reason.into());
             format!("{{{name}}}")
-        })
+        });
+        self.empty_placeholder = text.is_empty().then_some(name);
+        // The key can be behind a reference, or inside an `Arc` or `Some`.
+        self.has_client_key |= type_name::<T>().contains(type_name::<IdempotencyKey>());
+        text
     }
 
     /// Implements `redis = unused`, which the builder API does not offer.
@@ -55,11 +67,12 @@ impl OncePer {
         self
     }
 
-    /// Implements the default of `redis` for a payment with a lock key.
-    #[must_use]
-    pub fn with_row_locks(mut self) -> Self {
-        self.redis = RedisUse::WithRowLocks;
-        self
+    fn key_error(&self) -> Option<Arc<str>> {
+        let empty = self.empty_placeholder.filter(|_| !self.has_client_key);
+        let reason = empty.map(|name| {
+            format!("`{{{name}}}` in `once_per` is empty, so different requests would share one result; {REQUIRE_KEY}")
+        });
+        self.key_error.clone().or(reason.map(Arc::from))
     }
 }
 
@@ -68,11 +81,11 @@ impl LockRequest<Remember> {
     #[doc(hidden)]
     pub fn for_once_per(mut self, once: OncePer) -> Self {
         if let Some(remember) = &mut self.options.remember {
+            remember.key_error = once.key_error();
             remember.request_hash = Some(
                 once.request_error
                     .map_or_else(|| Ok(once.parameters.hash()), Err),
             );
-            remember.key_error = once.key_error;
             remember.is_once_per = true;
         }
         self.options.redis = self.options.redis.max(once.redis);

@@ -59,14 +59,13 @@ const BEFORE: [(Writer, [&str; 6]); 14] = [
     (Writer::ClearRun,        ["invalid",    "invalid",    "invalid",    "invalid",    "ran*",       "ran*"]),
 ];
 
-/// The same for a record that a rival stores while the body runs. A job's run also takes the row's claim. `Optional` is
-/// missing because its row stays locked, and `cards::late` covers a result that is stored after its call.
+/// The same for a record that a rival stores while the body runs. A job's run also takes the row's claim. `Optional` and
+/// `Decline` are missing because their rows stay locked, and `cards::late` covers a result that is stored after its call.
 #[rustfmt::skip]
-const DURING: [(Writer, [&str; 6]); 10] = [
+const DURING: [(Writer, [&str; 6]); 9] = [
     (Writer::Plain,           ["ran",      "ran",  "ran",      "ran",      "lost",       "ran"]),
     (Writer::Payment,         ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
     (Writer::PaymentWithKeys, ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
-    (Writer::Decline,         ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
     (Writer::EarlyEnd,        ["lost",     "lost", "lost",     "lost",     "lost",       "lost"]),
     (Writer::SameTick,        ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),
     (Writer::LaterTick,       ["lost",     "lost", "ran*",     "ran*",     "lost",       "lost"]),

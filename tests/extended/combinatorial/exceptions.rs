@@ -39,7 +39,8 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
                 // A call can stall between its lock and its body, so `second` may have taken the lock first.
                 let began = first.span.from.min(second.span.from);
                 let is_deleted = story.happened_within("redis is empty", began, second.span.end());
-                let lock_rows = locks_rows(first.store) && locks_rows(second.store);
+                let lock_rows = story.case.has(Choice::Kind, "once_per")
+                    || locks_rows(first.store) && locks_rows(second.store);
                 let skips_redis = [first.store, second.store].contains(&"redis = unused");
                 (is_deleted || skips_redis || has_no_shared_redis(story))
                     && (!lock_rows || first.has_cancelled_begin)

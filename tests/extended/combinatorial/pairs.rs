@@ -67,8 +67,9 @@ fn may_happen(case: &Case) -> bool {
     let passes_point = !case.has(Body, "point")
         || !is_optional && !case.has(Kind, "keys") && case.is_simplest(Inside);
     let commits = passes_point && matches!(case.get(Body), "ok" | "slow" | "point" | "decline");
-    let has_own_claim =
-        case.has(Database, "postgres") && !is_optional && !case.has(Inside, "redis = optional");
+    let keeps_rows =
+        is_optional || case.has(Kind, "once_per") || case.has(Inside, "redis = optional");
+    let has_own_claim = case.has(Database, "postgres") && !keeps_rows;
     match (moment, statement) {
         ("middle" | "last step", _) => passes_point,
         ("after the commit", _) => has_database && commits,

@@ -27,6 +27,44 @@ async fn a_value_that_is_neither_a_string_nor_an_integer_is_an_invalid_key() {
 }
 
 #[tokio::test]
+async fn a_missing_or_empty_id_is_an_invalid_key() {
+    let db = sqlite().await;
+    for id in [None, Some("")] {
+        let error = lock_error(alone().scope(pay(db.clone(), id, ())).await);
+        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        for part in ["require a key", "gives up the protection against retries"] {
+            assert!(error.to_string().contains(part), "{error}");
+        }
+    }
+    assert_eq!(records(&db).await, []);
+}
+
+#[tokio::test]
+async fn another_value_may_be_empty_and_so_may_the_last_beside_an_idempotency_key() {
+    #[distributed_lock(once_per = "pair:{first}:{last}", ttl = "30s", database = db, transaction = _tx)]
+    async fn pair(db: &SqlitePool, first: impl Serialize, last: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    let db = sqlite().await;
+    let key: lock_runtime::IdempotencyKey = "k".parse().unwrap();
+    let calls = Box::pin(async {
+        pair(&db, "", "k").await.unwrap();
+        pair(&db, &key, "").await.unwrap();
+        pair(&db, key.clone(), "").await.unwrap();
+        lock_error(pair(&db, "k", "").await)
+    });
+    let error = alone().scope(calls).await;
+    assert!(
+        error
+            .to_string()
+            .contains("`{last}` in `once_per` is empty")
+    );
+    let keys: Vec<_> = records(&db).await.into_iter().map(|it| it.0).collect();
+    assert_eq!(keys, ["pair::k", "pair:k:"]);
+}
+
+#[tokio::test]
 async fn a_timestamp_among_the_parameters_causes_a_warning_that_names_ignore() {
     logs::capture();
     let db = sqlite().await;

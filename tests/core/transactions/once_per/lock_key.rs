@@ -54,6 +54,22 @@ async fn it_keeps_its_rows_locked() {
 }
 
 #[tokio::test]
+async fn with_redis_required_it_keeps_its_rows_locked_and_still_needs_redis() {
+    #[distributed_lock(key = "account", once_per = "required debit:{id}", ttl = "30s", wait = "0s", redis = required, database = db, transaction = tx)]
+    async fn required(db: &PgPool, id: &str) -> Result<(), Error> {
+        // The body's own transaction has written the row, and so holds its lock.
+        let probe = "SELECT FROM lock_claims_v1 WHERE key = 'account' AND xmin::text = txid_current()::text";
+        sqlx::query(probe).fetch_one(tx).await?;
+        Ok(())
+    }
+
+    let (_postgres, db) = start().await;
+    alone().scope(required(&db, "a")).await.unwrap();
+    let error = lock_error(LockManager::unavailable().scope(required(&db, "b")).await);
+    assert!(error.is_outage(), "{error}");
+}
+
+#[tokio::test]
 async fn an_outage_names_the_lock_and_not_the_result_key() {
     #[distributed_lock(key = "wallet:{id}", once_per = "topup:{id}", wait = "1ms", database = db, transaction = _tx)]
     async fn top_up(db: &SqlitePool, id: u8) -> Result<(), LockError> {

@@ -63,12 +63,12 @@ async fn a_lock_on_the_same_key_is_reported_whichever_call_is_first() {
 }
 
 #[tokio::test]
-async fn a_transaction_on_the_same_key_is_reported_only_if_it_needs_redis() {
+async fn a_transaction_on_the_same_key_is_reported_only_if_it_locks_no_rows() {
     logs::capture();
     on_each_database(async |bank, fleet| {
         let before = logged(SHARED_KEY);
         let running = Running::start(|work| unused(bank.clone(), 1, work)).await;
-        let waiting = tokio::spawn(optional(bank.clone(), 2, nothing()));
+        let waiting = tokio::spawn(required(bank.clone(), 2, nothing()));
         eventually(DEADLINE, "it has its lock", || {
             fleet.nodes_with("account") >= 2
         })
@@ -85,9 +85,13 @@ async fn a_transaction_on_the_same_key_is_reported_only_if_it_needs_redis() {
         assert_eq!(logged(SHARED_KEY), before);
 
         let running = Running::start(|work| unused(bank.clone(), 4, work)).await;
-        let mut waiting = required(bank.clone(), 5, nothing()).boxed();
+        let lock = bank.locks.lock("account").name("plain").wait(TTL);
+        let plain = lock.transaction(bank.db.clone());
+        let mut waiting = plain
+            .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
+            .boxed();
         assert!((&mut waiting).now_or_never().is_none());
-        assert!(logged(SHARED_KEY).concat().contains(r#"name="pay""#));
+        assert!(logged(SHARED_KEY).concat().contains("plain"));
         running.finish().await.unwrap();
     })
     .await;
