@@ -66,6 +66,18 @@ pub fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
     Ok((pattern, own_zone))
 }
 
+/// Whether the month of a pattern from [`read`] is `*`, and each of its days is above 28.
+#[must_use]
+pub fn skips_short_months(pattern: &croner::Cron) -> bool {
+    // A range that wraps around has been split, so its first number is its lowest.
+    let is_late = |item: &str| {
+        let first = item.split(|it: char| !it.is_ascii_digit()).next();
+        first.and_then(|it| it.parse::<u8>().ok()) > Some(28)
+    };
+    let fields: Vec<_> = pattern.as_str().split_whitespace().collect();
+    matches!(*fields, [.., days, "*", _] if days.split(',').all(is_late))
+}
+
 /// Looks up a time zone in the bundled tzdb, because system zone files can differ between replicas.
 ///
 /// # Errors
@@ -99,6 +111,9 @@ fn parse(text: &str) -> Result<croner::Cron, String> {
 fn translate(words: &[&str]) -> Result<String, String> {
     let has_digit_first = |word: &str| word.starts_with(|c: char| c.is_ascii_digit());
     match words {
+        [_, .., last] if zone(last).is_ok() => Err(
+            "it ends with a time zone; move that to `zone`, or to `--zone` in lockctl".to_owned(),
+        ),
         ["@every", period @ ..] if !period.is_empty() => Err(use_every(&period.join(" "))),
         [period] if has_digit_first(period) && period.ends_with(['s', 'm', 'h', 'd']) => {
             Err(use_every(period))

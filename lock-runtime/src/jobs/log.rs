@@ -14,7 +14,8 @@ use crate::util::wall_clock::{after, span};
 /// `tick` jobs are always logged at `DEBUG`.
 const MIN_INFO_PERIOD: Duration = Duration::from_secs(60);
 
-/// The longest delay between the due time and the acquisition that is not logged as a late catch-up.
+/// The longest delay between the due time and the acquisition that is not logged as a late catch-up, in addition to the
+/// random delay of `repeat`.
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
@@ -174,7 +175,11 @@ fn due_text(lease: &LeaseInner) -> String {
 }
 
 fn reason(lease: &LeaseInner) -> &'static str {
-    let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > MAX_ON_TIME_DELAY);
+    let on_time = match lease.options.schedule {
+        Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(&lease.quorum),
+        _ => MAX_ON_TIME_DELAY,
+    };
+    let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > on_time);
     if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
         return "takeover";
     }

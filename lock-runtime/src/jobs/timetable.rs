@@ -3,16 +3,26 @@
 use std::time::{Duration, SystemTime};
 
 use crate::options::{LockOptions, Timetable};
-use crate::quorum::{CatchUpWindow, Schedule};
+use crate::quorum::{CatchUpWindow, Quorum, Schedule};
 use crate::util::wall_clock::{WallClock, after, span};
 
 /// The minimum time that an `every` job with a long period gets to succeed before it is reported as overdue. For an
 /// `every` job with no known success, it is the maximum instead.
 const OVERDUE_MARGIN: Duration = Duration::from_secs(3600);
 
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
 impl CatchUpWindow {
     pub(crate) fn is_open(&self, now: SystemTime) -> bool {
         (self.due..self.closes).contains(&now)
+    }
+
+    /// Returns the longest random delay between the due time and the call of `repeat`. A manager for tests stays exact.
+    pub(crate) fn longest_delay(&self, quorum: &Quorum) -> Duration {
+        if quorum.risks.is_for_tests {
+            return Duration::ZERO;
+        }
+        MAX_DELAY.min(span(self.due, self.closes) / 60)
     }
 }
 

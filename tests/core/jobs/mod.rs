@@ -17,6 +17,7 @@ mod repeat;
 mod repeated_inner;
 mod rerun;
 mod restart;
+mod schedule_lines;
 mod silent_database;
 mod standby;
 mod stuck;

@@ -112,6 +112,10 @@ impl Calendar for Cron {
         self.next_after(time)
     }
 
+    fn skips_short_months(&self) -> bool {
+        lock_cron::skips_short_months(&self.pattern)
+    }
+
     fn in_zone(&self, zone: &str) -> Result<Arc<dyn Calendar>, String> {
         let moved = self.clone().zone(zone).map_err(|error| error.0)?;
         if self.has_own_zone && moved.zone.iana_name() != self.zone.iana_name() {

@@ -7,18 +7,18 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::future::select;
 use tokio::time::sleep;
 
+use super::delay::{head_start, random_start, wait_after};
 use super::feedback::{JobId, JobReport, Pause};
 use super::missed::Missed;
-use crate::acquire::TAKEOVER_TIME;
 use crate::error::LockError;
 use crate::jobs::log::{self, EndLine};
 use crate::jobs::rerun;
 use crate::lease::LeaseInner;
 use crate::manager::ManagerInner;
 use crate::node::{EARLY_DIVISOR, StoredValue};
-use crate::options::LockOptions;
-use crate::quorum::{CatchUpWindow, NotAcquired, Schedule};
-use crate::telemetry::{log, log_or_print};
+use crate::options::{LockOptions, Timetable};
+use crate::quorum::{NotAcquired, Schedule};
+use crate::telemetry::{SETTING_LINES, log, log_or_print};
 use crate::util::fmt::Utc;
 use crate::util::time::Backoff;
 use crate::util::wall_clock::{after, span};
@@ -218,7 +218,7 @@ impl Plan {
             }
             (Ok(_) | Err(NotAcquired::Done(_)), Schedule::Cron(window)) => {
                 self.forget_failures();
-                Wake::Due(window.next)
+                Wake::Due(random_start(report, window.next))
             }
             (Err(NotAcquired::Error(error)), _) if error.is_busy() || is_running => Wake::Free,
             (Err(NotAcquired::Error(LockError::NotDue { .. })), Schedule::Cron(window))
@@ -226,11 +226,10 @@ impl Plan {
             {
                 // If this replica failed, let the others go first at the next due time, because they can no longer take
                 // over in the closed window.
-                let delay = self
-                    .failures
-                    .as_ref()
-                    .map(|_| head_start(report, window.next));
-                Wake::Due(after(window.next, delay.unwrap_or_default()))
+                Wake::Due(match self.failures {
+                    Some(_) => after(window.next, head_start(report, window.next)),
+                    None => random_start(report, window.next),
+                })
             }
             (Err(NotAcquired::Error(LockError::NotDue { due_in, .. })), _) => {
                 Wake::At(later(report.at, *due_in))
@@ -279,7 +278,7 @@ impl Plan {
         let parts = attempts.saturating_sub(attempt).saturating_add(1);
         let until = later(now, end.saturating_duration_since(now) / parts);
         let name = report.options.name;
-        let takeover = later(now, head_start(report, quorum.wall_clock.now()));
+        let mut takeover = later(now, head_start(report, quorum.wall_clock.now()));
         let retry = if until.max(takeover) < end {
             Utc(after(quorum.wall_clock.now(), until.max(takeover) - now)).to_string()
         } else {
@@ -294,10 +293,15 @@ impl Plan {
         let (until, wake) = match schedule {
             // After the last attempt, pause until slightly past the end of the window, because the monotonic clock and
             // the wall clock never agree exactly.
-            Schedule::Cron(window) if parts == 1 => (
-                later(until, Duration::from_millis(50)),
-                Wake::Due(window.closes),
-            ),
+            Schedule::Cron(window) if parts == 1 => {
+                if let Some(wait) = wait_after(report, window) {
+                    takeover = takeover.max(later(until, wait));
+                }
+                (
+                    later(until, Duration::from_millis(50)),
+                    Wake::Due(window.closes),
+                )
+            }
             _ => (until, Wake::At(until.max(takeover))),
         };
         self.pause = Some(Pause {
@@ -359,17 +363,25 @@ impl Plan {
         let then = timetable.and_then(|it| it.calendar.next(next));
         let then = then.map(|then| tracing::field::display(Utc(then)));
         log!(info, name = report.options.name, next = %Utc(next), then, "job scheduled");
+        warn_of_skipped_months(&report.options);
     }
 }
 
-/// Returns how long after `from` a replica whose run failed waits for the others to go first. The delay is capped at
-/// half the remaining catch-up window, so that a lone replica does not miss the run.
-fn head_start(report: &JobReport, from: SystemTime) -> Duration {
-    let window = report.options.timetable().and_then(|it| it.at(from));
-    let open = window.filter(|window| window.is_open(from));
-    open.map_or(TAKEOVER_TIME, |CatchUpWindow { closes, .. }| {
-        TAKEOVER_TIME.min(span(from, closes) / 2)
-    })
+fn warn_of_skipped_months(options: &LockOptions) {
+    if let Some(Timetable { calendar, .. }) = options.timetable()
+        && calendar.skips_short_months()
+        && SETTING_LINES
+            .may_log(options.name, "short months")
+            .is_some()
+    {
+        let (name, cron) = (options.name, calendar.to_string());
+        log_or_print!(
+            warn,
+            name,
+            cron,
+            "the schedule skips each month that lacks its day; for the last day of every month, write `L`, and switch early in a month, because `L` just after a run runs that month twice"
+        );
+    }
 }
 
 fn later(time: Instant, span: Duration) -> Instant {

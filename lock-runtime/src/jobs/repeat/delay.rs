@@ -1,0 +1,43 @@
+//! Decides how long after a due time a replica calls its `cron` job, and so which replica goes first.
+
+use std::time::{Duration, SystemTime};
+
+use super::feedback::JobReport;
+use crate::acquire::TAKEOVER_TIME;
+use crate::quorum::CatchUpWindow;
+use crate::util::time::between;
+use crate::util::wall_clock::{after, span};
+
+/// Returns when to call the job for the due time `due`. The delay is random, or the replica with the earliest clock would
+/// get every job.
+pub(super) fn random_start(report: &JobReport, due: SystemTime) -> SystemTime {
+    let window = open_window(report, due);
+    let longest = window.map(|it| it.longest_delay(&report.manager.quorum));
+    after(due, between(Duration::ZERO, longest.unwrap_or_default()))
+}
+
+/// Returns how long after `from` a replica whose run failed waits for the others to go first. That is the rest of their
+/// longest delay, and then at most half the remaining catch-up window, so that a lone replica does not miss the run.
+pub(super) fn head_start(report: &JobReport, from: SystemTime) -> Duration {
+    open_window(report, from).map_or(TAKEOVER_TIME, |window| {
+        let last_start = after(window.due, window.longest_delay(&report.manager.quorum));
+        span(from, last_start) + TAKEOVER_TIME.min(span(from, window.closes) / 2)
+    })
+}
+
+/// Returns how long after the end of `window` a replica that has used up its attempts waits, if the next window opens at
+/// that moment and the others delay their calls.
+pub(super) fn wait_after(report: &JobReport, window: CatchUpWindow) -> Option<Duration> {
+    let next = open_window(report, window.closes)?;
+    let is_delayed = !next.longest_delay(&report.manager.quorum).is_zero();
+    is_delayed.then(|| head_start(report, next.due))
+}
+
+fn open_window(report: &JobReport, time: SystemTime) -> Option<CatchUpWindow> {
+    let window = report.options.timetable()?.at(time)?;
+    window.is_open(time).then_some(window)
+}
+
+#[cfg(test)]
+#[cfg(feature = "cron")]
+mod tests;
