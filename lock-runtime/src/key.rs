@@ -127,7 +127,8 @@ from_number!(
     message = "`{Self}` cannot be used as a lock key",
     label = "expected a string, an integer or a type that implements `Into<LockKey>`",
     note = "use a template to build the key from a field: `key = \"order:{{order.id}}\"`",
-    note = "or write `impl From<{Self}> for lock_runtime::LockKey`"
+    note = "or write `impl From<{Self}> for lock_runtime::LockKey`",
+    note = "to lock each item of a collection, write `keys = [for seat in &seats {{ \"seat:{{seat}}\" }}]`"
 )]
 pub trait IntoKey {
     /// Converts this value into a lock key.

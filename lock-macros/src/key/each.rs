@@ -1,12 +1,13 @@
 //! Parses and expands an element of `keys` that repeats, as in `for seat in &seats { "seat:{seat}" }`.
 
 use proc_macro2::{Span, TokenStream};
-use quote::quote_spanned;
+use quote::{ToTokens, quote_spanned};
 use syn::ext::IdentExt;
 use syn::{Error, Expr, ExprForLoop, Ident, Pat, Result, Stmt};
 
 use super::template::{Piece, split};
-use super::{Key, is_path, string_literal, template};
+use super::{Key, string_literal, template};
+use crate::groups::words;
 use crate::params;
 
 const EXAMPLE: &str = "as in `for seat in &seats { \"seat:{seat}\" }`";
@@ -53,16 +54,10 @@ impl Each {
         Ok(Self { item, items, key })
     }
 
-    /// Whether the loop takes the variable `name` by value, as with `name` or `name.into_iter()`.
-    pub(super) fn consumes(&self, name: &Ident) -> bool {
-        let mut items = &self.items;
-        while let Expr::MethodCall(call) = items {
-            if is_path(&call.receiver, name) {
-                return call.method.to_string().starts_with("into_");
-            }
-            items = &call.receiver;
-        }
-        is_path(items, name)
+    /// Whether the loop may take the variable `name`, or a part of it, by value. Only a leading `&` rules that out.
+    pub(super) fn may_consume(&self, name: &Ident) -> bool {
+        !matches!(self.items, Expr::Reference(_))
+            && words(self.items.to_token_stream()).contains(&name.to_string())
     }
 
     /// Generates a loop that runs `add` for each item. It ends at the limit, because a client's range can be endless.

@@ -88,8 +88,8 @@ async fn the_loop_takes_any_pattern_and_works_on_any_kind_of_function() {
         held().await
     }
 
-    #[distributed_lock(keys = [for name in names.into_iter().rev() { "name:{name}" }, for id in ids { "id:{id}" }])]
-    async fn consuming(names: Vec<String>, ids: impl IntoIterator<Item = u8>) -> Held {
+    #[distributed_lock(keys = [for name in names.unwrap_or_default() { "name:{name}" }, for id in (0..0).chain(ids) { "id:{id}" }])]
+    async fn consuming(names: Option<Vec<String>>, ids: impl IntoIterator<Item = u8>) -> Held {
         held().await
     }
 
@@ -116,7 +116,7 @@ async fn the_loop_takes_any_pattern_and_works_on_any_kind_of_function() {
         let sold = hall.sell(vec![(0, "x".to_owned())]).await;
         assert_eq!(sold.unwrap(), ["row:a", "seat:x"]);
         assert_eq!(handler(Json(vec![4])).await.unwrap(), ["seat:4"]);
-        let consumed = consuming(vec!["a".to_owned()], [5]).await;
+        let consumed = consuming(Some(vec!["a".to_owned()]), [5]).await;
         assert_eq!(consumed.unwrap(), ["id:5", "name:a"]);
         assert_eq!(generated(&[6]).await.unwrap(), ["seat:6"]);
     };

@@ -113,8 +113,8 @@ impl<C> LockRequest<Remember<C>> {
     /// [`LockError::Conflict`].
     ///
     /// Only a SHA-256 hash of `request` is stored, and hashes are compared only if both calls supply one. The hash
-    /// ignores the order of a map but not of a set, so use a `BTreeSet`. Adding a field changes the hash, unless
-    /// `skip_serializing_if` omits it.
+    /// ignores the order of a map and of the standard `HashSet` with its default hasher, so replace any other hash set with
+    /// a `BTreeSet`. Adding a field changes the hash, unless `skip_serializing_if` omits it.
     ///
     /// `None`, `Some(None)` and `()` have the same hash, as do `Some(x)` and `x`. To distinguish a missing field from
     /// `null`, add `#[serde(skip_serializing_if = "Option::is_none")]`, or for a parameter, pass

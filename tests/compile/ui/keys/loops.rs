@@ -47,13 +47,18 @@ async fn result_under_item(db: (), seats: Vec<u8>) -> Result<(), LockError> {
     Ok(())
 }
 
-#[distributed_lock(keys = [for seat in &seats { "seat:{seat}" }], once_per = "seat:{seat}", database = db, transaction = tx)]
-async fn result_under_same_template(db: (), seat: u8, seats: Vec<u8>) -> Result<(), LockError> {
+#[distributed_lock(keys = [for seat in &seats { "seat:{seat}" }], once_per = "seat:{id}", database = db, transaction = tx)]
+async fn result_under_same_template(db: (), id: u8, seats: Vec<u8>) -> Result<(), LockError> {
     Ok(())
 }
 
 #[distributed_lock(keys = [for seat in seats { "seat:{seat}" }])]
 async fn without_collection(seats: u8) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[distributed_lock(keys = [seats])]
+async fn collection_as_key(seats: Vec<u8>) -> Result<(), LockError> {
     Ok(())
 }
 
