@@ -66,7 +66,7 @@ pub fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
     Ok((pattern, own_zone))
 }
 
-/// Whether the month of a pattern from [`read`] is `*`, and each of its days is above 28.
+/// Whether a pattern from [`read`] has any month and weekday, and only days above 28.
 #[must_use]
 pub fn skips_short_months(pattern: &croner::Cron) -> bool {
     // A range that wraps around has been split, so its first number is its lowest.
@@ -75,7 +75,7 @@ pub fn skips_short_months(pattern: &croner::Cron) -> bool {
         first.and_then(|it| it.parse::<u8>().ok()) > Some(28)
     };
     let fields: Vec<_> = pattern.as_str().split_whitespace().collect();
-    matches!(*fields, [.., days, "*", _] if days.split(',').all(is_late))
+    matches!(*fields, [.., days, "*", "*" | "?"] if days.split(',').all(is_late))
 }
 
 /// Looks up a time zone in the bundled tzdb, because system zone files can differ between replicas.

@@ -70,7 +70,7 @@ impl OncePer {
     fn key_error(&self) -> Option<Arc<str>> {
         let empty = self.empty_placeholder.filter(|_| !self.has_client_key);
         let reason = empty.map(|name| {
-            format!("`{{{name}}}` in `once_per` is empty, so different requests would share one result; {REQUIRE_KEY}")
+            format!("`{{{name}}}` in `once_per` is empty, so different requests would share one result; {REQUIRE_KEY}. If it is not the request's id, see `InvalidKey` in docs/reference/errors.md")
         });
         self.key_error.clone().or(reason.map(Arc::from))
     }

@@ -25,6 +25,7 @@ async fn a_day_that_some_months_lack_causes_one_warning_that_names_l() {
         ("0 9 30-2 * *", 0),
         ("0 9 30,L * *", 0),
         ("0 9 31 12 *", 0),
+        ("0 9 31 * MON", 0),
         ("0 9 1 1,2,4 *", 0),
         ("30 * * * *", 0),
         ("@monthly", 0),

@@ -8,12 +8,23 @@ use crate::quorum::CatchUpWindow;
 use crate::util::time::between;
 use crate::util::wall_clock::{after, span};
 
-/// Returns when to call the job for the due time `due`. The delay is random, or the replica with the earliest clock would
-/// get every job.
-pub(super) fn random_start(report: &JobReport, due: SystemTime) -> SystemTime {
-    let window = open_window(report, due);
-    let longest = window.map(|it| it.longest_delay(&report.manager.quorum));
-    after(due, between(Duration::ZERO, longest.unwrap_or_default()))
+/// A part of the longest delay. It is random, or the replica with the earliest clock would get every job.
+///
+/// All jobs of a closure share one, because the earliest of several would again be close to the due time.
+#[derive(Clone, Copy)]
+pub(super) struct Delay(f64);
+
+impl Delay {
+    pub(super) fn random() -> Self {
+        Self(between(Duration::ZERO, Duration::from_secs(1)).as_secs_f64())
+    }
+
+    /// Returns when to call the job for the due time `due`.
+    pub(super) fn after(self, report: &JobReport, due: SystemTime) -> SystemTime {
+        let window = open_window(report, due);
+        let longest = window.map(|it| it.longest_delay(&report.manager.quorum));
+        after(due, longest.unwrap_or_default().mul_f64(self.0))
+    }
 }
 
 /// Returns how long after `from` a replica whose run failed waits for the others to go first. That is the rest of their

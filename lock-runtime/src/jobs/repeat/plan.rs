@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::future::select;
 use tokio::time::sleep;
 
-use super::delay::{head_start, random_start, wait_after};
+use super::delay::{Delay, head_start, wait_after};
 use super::feedback::{JobId, JobReport, Pause};
 use super::missed::Missed;
 use crate::error::LockError;
@@ -143,8 +143,9 @@ impl Plan {
         report: &JobReport,
         attempts: u32,
         failure: Option<&str>,
+        delay: Delay,
     ) -> Wake {
-        let wake = self.next_call(report, attempts, failure).await;
+        let wake = self.next_call(report, attempts, failure, delay).await;
         self.track_outage(report, wake.as_ref());
         self.remove_finished_rerun(report);
         self.announce(report, wake.as_ref());
@@ -182,6 +183,7 @@ impl Plan {
         report: &JobReport,
         attempts: u32,
         failure: Option<&str>,
+        delay: Delay,
     ) -> Option<Wake> {
         let schedule = report.options.schedule?;
         let is_running = self.missed.check(report).await.ok()?;
@@ -218,7 +220,7 @@ impl Plan {
             }
             (Ok(_) | Err(NotAcquired::Done(_)), Schedule::Cron(window)) => {
                 self.forget_failures();
-                Wake::Due(random_start(report, window.next))
+                Wake::Due(delay.after(report, window.next))
             }
             (Err(NotAcquired::Error(error)), _) if error.is_busy() || is_running => Wake::Free,
             (Err(NotAcquired::Error(LockError::NotDue { .. })), Schedule::Cron(window))
@@ -228,7 +230,7 @@ impl Plan {
                 // over in the closed window.
                 Wake::Due(match self.failures {
                     Some(_) => after(window.next, head_start(report, window.next)),
-                    None => random_start(report, window.next),
+                    None => delay.after(report, window.next),
                 })
             }
             (Err(NotAcquired::Error(LockError::NotDue { due_in, .. })), _) => {

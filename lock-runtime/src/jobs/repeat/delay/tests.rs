@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -36,6 +38,8 @@ struct Service {
     cron: &'static str,
     catch_up: Duration,
     attempts: u32,
+    /// How many further jobs the closure calls. Their runs are not recorded.
+    other_jobs: usize,
     /// How many milliseconds each replica's clock is ahead.
     clocks: &'static [u64],
     is_for_tests: bool,
@@ -46,6 +50,7 @@ const SERVICE: Service = Service {
     cron: "* * * * *",
     catch_up: HOUR,
     attempts: 3,
+    other_jobs: 0,
     clocks: &[50, 5, 0],
     is_for_tests: false,
     outcome: Ok(()),
@@ -71,10 +76,11 @@ impl Service {
         for (replica, ahead) in self.clocks.iter().enumerate() {
             let clock = WallClock::starting_at(midnight + Duration::from_millis(*ahead));
             let (locks, ran) = (self.manager(&node, clock.clone()), ran.clone());
-            let job = locks.lock("job").cron(self.cron).catch_up(self.catch_up);
+            let job = |key| locks.lock(key).cron(self.cron).catch_up(self.catch_up);
+            let (job, others) = (job(0), (1..=self.other_jobs).map(job).collect::<Vec<_>>());
             let repeat = locks.repeat(move || {
                 let (ran, clock) = (ran.clone(), clock.clone());
-                job.clone().run(async move |lease| {
+                let recorded = job.clone().run(async move |lease| {
                     let due = lease.due().expect("a due time");
                     let run = Run {
                         replica,
@@ -83,7 +89,9 @@ impl Service {
                     };
                     ran.send(run).expect("the test listens");
                     self.outcome
-                })
+                });
+                let others = others.iter().map(|job| job.clone().run(async |_| ()));
+                join(recorded, join_all(others)).map(|(outcome, _)| outcome)
             });
             repeats.spawn(repeat.attempts(self.attempts));
         }
@@ -99,15 +107,19 @@ fn due_times(runs: &[Run]) -> Vec<Duration> {
 
 #[tokio::test(start_paused = true)]
 async fn each_replica_starts_at_least_a_fifth_of_the_runs() {
-    let runs = SERVICE.run_for(299 * MINUTE + MINUTE / 2).await;
-    assert_eq!(
-        due_times(&runs),
-        (0..300).map(|n| n * MINUTE).collect::<Vec<_>>()
-    );
-    assert!(runs.iter().all(|run| run.delay <= SECOND + ROUNDING));
-    for replica in 0..3 {
-        let share = runs.iter().filter(|run| run.replica == replica).count();
-        assert!(share >= 60, "replica {replica} has started {share} runs");
+    let expected: Vec<_> = (0..300).map(|n| n * MINUTE).collect();
+    for other_jobs in [0, 19] {
+        let service = Service {
+            other_jobs,
+            ..SERVICE
+        };
+        let runs = service.run_for(299 * MINUTE + MINUTE / 2).await;
+        assert_eq!(due_times(&runs), expected);
+        assert!(runs.iter().all(|run| run.delay <= SECOND + ROUNDING));
+        for replica in 0..3 {
+            let share = runs.iter().filter(|run| run.replica == replica).count();
+            assert!(share >= 60, "replica {replica} has started {share} runs");
+        }
     }
 }
 
