@@ -94,7 +94,9 @@ impl WaitingCaller<'_> {
                     cause,
                     ..
                 })) => {
-                    let error = cause.error(&key, format!("not acquired: {reason}"), votes);
+                    let error = cause
+                        .error(&key, format!("not acquired: {reason}"), votes)
+                        .with_verb();
                     // After a rejection, the nodes are still serving other calls, so only this one continues without them.
                     if !error.was_rejected() {
                         outage.0.locked().get_or_insert_with(|| LastFailure {

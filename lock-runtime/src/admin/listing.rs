@@ -91,7 +91,7 @@ pub(crate) async fn list(
         ),
         None => ("not listed: the lock manager has stopped", Vec::new()),
     };
-    Err(LockError::no_quorum(&pattern, reason, votes))
+    Err(LockError::no_quorum(&pattern, reason, votes).with_verb())
 }
 
 async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listing {

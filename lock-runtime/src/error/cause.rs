@@ -3,26 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::redact::can_follow_key;
 use super::{LockError, NodeVote};
 use crate::key::LockKey;
-
-/// How a reason begins if it continues the words ``lock `key` ``. A message links any other with "is not available".
-const VERBS: [&str; 10] = [
-    "did not pass its point of no return",
-    "has a result that ",
-    "has no confirmed ",
-    "has no mark, ",
-    "may stay in doubt, ",
-    "may still be in doubt, ",
-    "not acquired",
-    "not listed: ",
-    "not renewed by ",
-    "was not cleared: ",
-];
-
-pub(super) fn has_verb(reason: &str) -> bool {
-    VERBS.iter().any(|verb| reason.starts_with(verb))
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -47,7 +30,26 @@ impl NoQuorumCause {
             reason: reason.into(),
             votes,
             cause: self,
+            has_verb: false,
         }
+    }
+}
+
+impl LockError {
+    /// Marks the reason of a `NoQuorum` as continuing the words ``lock `key` ``, as "not acquired" does. The message links
+    /// any other reason with "is not available".
+    pub(crate) fn with_verb(mut self) -> Self {
+        if let Self::NoQuorum {
+            reason, has_verb, ..
+        } = &mut self
+        {
+            debug_assert!(
+                can_follow_key(reason),
+                "a log would keep the key before: {reason}"
+            );
+            *has_verb = true;
+        }
+        self
     }
 }
 

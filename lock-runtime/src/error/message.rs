@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::cause::has_verb;
-use super::{AlreadyInstalled, ConfigError, Listed, LockError, NodeVote, ReleaseError};
+use super::{AlreadyInstalled, ConfigError, Listed, LockError, ReleaseError};
 use crate::key::LockKey;
 use crate::util::fmt::{Escaped, HumanDuration, Rounded};
 
@@ -42,7 +41,7 @@ impl LockError {
                 let due_in = HumanDuration(*due_in);
                 write!(f, "{lock} is not due: the job may run in {due_in}")
             }
-            Self::NoQuorum { reason, votes, .. } => lock.without_quorum(f, reason, votes),
+            Self::NoQuorum { reason, .. } => lock.without_quorum(f, reason, self),
             Self::Lost {
                 elapsed,
                 reason,
@@ -198,14 +197,11 @@ impl Subject<'_> {
         &self,
         f: &mut fmt::Formatter<'_>,
         reason: &str,
-        votes: &[NodeVote],
+        error: &LockError,
     ) -> fmt::Result {
-        let link = if has_verb(reason) {
-            ""
-        } else {
-            "is not available: "
-        };
-        write!(f, "{self:#} {link}{reason}{}", Listed(votes))
+        let has_verb = matches!(error, LockError::NoQuorum { has_verb: true, .. });
+        let link = if has_verb { "" } else { "is not available: " };
+        write!(f, "{self:#} {link}{reason}{}", Listed(error.votes()))
     }
 }
 

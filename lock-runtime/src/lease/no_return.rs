@@ -113,7 +113,7 @@ impl Lease {
             }
             _ => {
                 let reason = "has no mark, because an earlier `point_of_no_return` was cancelled; call the function again";
-                return Err(LockError::no_quorum(&key, reason, Vec::new()));
+                return Err(LockError::no_quorum(&key, reason, Vec::new()).with_verb());
             }
         };
         match marked {

@@ -152,7 +152,9 @@ impl Quorum {
                 votes,
                 cause,
                 ..
-            } => cause.error(key, format!("was not cleared: {reason}"), votes),
+            } => cause
+                .error(key, format!("was not cleared: {reason}"), votes)
+                .with_verb(),
             error => error,
         })
     }

@@ -96,7 +96,7 @@ impl Marks {
                 age,
             }),
             None if is_stored(replies) => Ok(()),
-            None => Err(self.failed(replies, NOT_STORED)),
+            None => Err(self.failed(replies, NOT_STORED).with_verb()),
         })?;
         check_lease()?;
         unconfirmed.0 = None;
@@ -129,7 +129,7 @@ impl Marks {
         inbox.wait_for_all().await;
         inbox.read(|replies| match replies {
             _ if has_majority(replies) => Ok(()),
-            _ => Err(self.failed(replies, NOT_DELETED)),
+            _ => Err(self.failed(replies, NOT_DELETED).with_verb()),
         })
     }
 

@@ -107,7 +107,7 @@ impl Quorum {
             match self.attempt(&request, Strategy::AllAtOnce).await {
                 Err(NotAcquired::Error(error)) if error.is_busy() && attempts.next().is_some() => {}
                 Err(NotAcquired::Error(LockError::NoQuorum { votes, .. })) => {
-                    return Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes));
+                    return Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes).with_verb());
                 }
                 ended => return ended.map_err(|error| error.into_error(key)),
             }
@@ -132,11 +132,7 @@ impl Quorum {
             let vote = (&answer.err()?).into();
             Some(NodeVote { node, vote })
         });
-        Err(LockError::no_quorum(
-            key,
-            NO_QUORUM_REASON,
-            failed.collect(),
-        ))
+        Err(LockError::no_quorum(key, NO_QUORUM_REASON, failed.collect()).with_verb())
     }
 }
 
