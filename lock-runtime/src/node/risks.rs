@@ -31,46 +31,56 @@ impl Risk {
     }
 }
 
-/// Why a server can grant a held lock again.
+/// Why a server can grant a held lock again. `has_info` means that `INFO` has worked, but lacks the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hazard {
     Evicts,
-    HidesPolicy,
-    HidesRestarts,
+    HidesPolicy { has_info: bool },
+    HidesRestarts { has_info: bool },
 }
 
 impl Hazard {
     pub(crate) fn risk(self) -> Risk {
         match self {
-            Self::Evicts | Self::HidesPolicy => Risk::Eviction,
-            Self::HidesRestarts => Risk::Restarts,
+            Self::Evicts | Self::HidesPolicy { .. } => Risk::Eviction,
+            Self::HidesRestarts { .. } => Risk::Restarts,
         }
     }
 
     /// Returns the cause, its consequence and the remedy.
     pub(crate) fn texts(self) -> [&'static str; 3] {
+        let show_info = |has_info| {
+            if has_info {
+                "use a Redis whose INFO shows that"
+            } else {
+                "permit +info"
+            }
+        };
         match self {
             Self::Evicts => [
                 "it evicts keys when its memory is full",
                 "a lock can have two holders and a job can run again",
                 "use a Redis that holds no cache, with maxmemory-policy noeviction",
             ],
-            Self::HidesPolicy => [
+            Self::HidesPolicy { has_info } => [
                 "its eviction policy cannot be read",
                 "it may delete a held lock or a job's last run",
-                "permit +info",
+                show_info(has_info),
             ],
-            Self::HidesRestarts => [
+            Self::HidesRestarts { has_info } => [
                 "its INFO is forbidden or does not show restarts",
                 "it can grant a held lock again",
-                "permit +info",
+                show_info(has_info),
             ],
         }
     }
 
     /// Returns the alternative to the remedies of these hazards, which is `setting`.
     pub(crate) fn acceptance(hazards: &[Self], setting: &str) -> String {
-        let first = if hazards.contains(&Self::HidesPolicy) {
+        let first = if hazards
+            .iter()
+            .any(|it| matches!(it, Self::HidesPolicy { .. }))
+        {
             "confirm that maxmemory-policy is noeviction and "
         } else {
             ""

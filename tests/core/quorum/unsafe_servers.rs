@@ -225,18 +225,14 @@ async fn a_server_whose_policy_cannot_be_read_is_refused() {
     let restricted = options.user("app", "pw").start();
     restricted.command::<()>(&["ACL", "SETUSER", "app", "-@dangerous"]);
 
-    for url in [
-        gateway.url(),
-        format!("redis://app:pw@{}", restricted.name()),
+    for (url, is_forbidden) in [
+        (gateway.url(), false),
+        (format!("redis://app:pw@{}", restricted.name()), true),
     ] {
         let locks = patient_builder().node(url).build().unwrap();
         let message = refusal(&locks).await;
-        for part in [
-            "policy cannot be read",
-            "permit +info",
-            "confirm",
-            r#"("eviction")"#,
-        ] {
+        assert_eq!(message.contains("permit +info"), is_forbidden, "{message}");
+        for part in ["policy cannot be read", "confirm", r#"("eviction")"#] {
             assert!(message.contains(part), "{message}");
         }
     }
