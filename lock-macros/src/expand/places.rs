@@ -65,6 +65,10 @@ impl Place {
         first.map(|it| it.position)
     }
 
+    pub(super) fn is_method(&self) -> bool {
+        self.fields.last().is_some_and(|it| it.is_method)
+    }
+
     /// Whether no field or method follows the variable.
     pub(super) fn is_whole(&self) -> bool {
         self.fields.is_empty()

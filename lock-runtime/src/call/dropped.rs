@@ -36,7 +36,7 @@ impl Guard {
                     warn,
                     name = lease.options.name,
                     left_out,
-                    "function cancelled halfway, because its caller was dropped, as after a disconnect or a timeout; to finish it, use the middleware in docs/guide/locks.md or `on_cancel = finish`; if it may be cut off, add `on_cancel = stop`"
+                    "function cancelled halfway, because its caller was dropped, as after a disconnect or a timeout; to finish it, use the middleware in docs/recipes/disconnects.md or `on_cancel = finish`; if it may be cut off, add `on_cancel = stop`"
                 );
             }
         }
@@ -76,16 +76,12 @@ fn has_running_runtime() -> bool {
 /// Throttles a line. If it is suppressed, makes sure that the number of such lines follows.
 fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
     let left_out = DROPPED_CALLER_LINES.may_log(lease.options.name, event);
-    let has_timer = &lease.quorum.lifecycle.has_log_timer;
-    if left_out.is_none() && !has_timer.swap(true, Ordering::AcqRel) {
+    if left_out.is_none() && lease.quorum.log_timer.start() {
         let quorum = Arc::downgrade(&lease.quorum);
         lease.quorum.runtime.spawn(async move {
             sleep(REPEAT_INTERVAL).await;
             if let Some(quorum) = quorum.upgrade() {
-                quorum
-                    .lifecycle
-                    .has_log_timer
-                    .store(false, Ordering::Release);
+                quorum.log_timer.end();
             }
             report(log_suppressed_bodies);
         });

@@ -108,10 +108,7 @@ pub(super) fn manager(
         Runtime::of_caller(),
     );
     // The log's throttle is shared by all worlds, and its timer would outlast this one.
-    quorum
-        .lifecycle
-        .has_log_timer
-        .store(true, std::sync::atomic::Ordering::Release);
+    quorum.log_timer.start();
     LockManager {
         inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(max_ttl))),
     }

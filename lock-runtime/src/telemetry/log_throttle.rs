@@ -29,6 +29,21 @@ pub(crate) static STUCK_LINES: LogThrottle = LogThrottle::new(Duration::from_sec
 /// Throttles log lines about questionable settings, so that each is logged only once per function.
 pub(crate) static SETTING_LINES: LogThrottle = LogThrottle::new(Duration::MAX);
 
+/// Whether one of a manager's tasks is about to log the number of suppressed lines.
+#[derive(Debug, Default)]
+pub(crate) struct LogTimer(AtomicBool);
+
+impl LogTimer {
+    /// Returns `false` if it is already running.
+    pub(crate) fn start(&self) -> bool {
+        !self.0.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn end(&self) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct LogThrottle {
     /// The minimum interval between repeats of a line.

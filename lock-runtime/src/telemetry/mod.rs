@@ -30,7 +30,7 @@ pub(crate) use log_thread::{
     flush_reports, is_renewing_thread, queue_reports_on_this_thread, report,
 };
 pub(crate) use log_throttle::{
-    CALL_LINES, OUTAGE_LINES, REPEAT_INTERVAL, SETTING_LINES, STUCK_LINES,
+    CALL_LINES, LogTimer, OUTAGE_LINES, REPEAT_INTERVAL, SETTING_LINES, STUCK_LINES,
 };
 pub(crate) use losses::CallLosses;
 #[cfg(test)]

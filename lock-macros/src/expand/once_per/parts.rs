@@ -73,8 +73,14 @@ fn explain(
         }
     }
     let tx = options.transaction.to_token_stream();
+    let of_methods = if parts.iter().any(Place::is_method) {
+        "help: the macro cannot see which fields a method reads. A method is safe to ignore if each field that it reads is in the template, or the same for all requests\n"
+    } else {
+        ""
+    };
     format!(
         "`{variable}` holds the pool and is not compared, so requests that differ only in `{}` would share one result\n\
+         {of_methods}\
          help: name an id, such as a tenant, in the template of `once_per`, and pass an amount as a parameter\n\
          help: list what is the same for all requests, such as a client or a setting: `ignore = [{}]`. Listing all of `{variable}` turns this check off\n\
          note: a helper or a repository must run its queries on `{tx}`, because a query on the pool commits even if the call fails\n\
