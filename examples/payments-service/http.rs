@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use lock_runtime::IdempotencyKey;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Serialize;
 
-use crate::shop::{CheckoutError, Order, Sale, Shop};
+use crate::shop::{CheckoutError, Declined, Order, Shop};
 use crate::{lock_only, metrics, store};
-
-const MAX_KEY_LENGTH: usize = 255;
 
 #[derive(Clone)]
 pub(crate) struct AppState {
@@ -43,45 +42,28 @@ struct Product {
     sold: i64,
 }
 
+/// An invalid `Idempotency-Key` gets 400. A request without one is not safe to retry, so your copy should require it.
 async fn checkout(
     State(state): State<AppState>,
-    headers: HeaderMap,
+    id: Option<IdempotencyKey>,
     Json(order): Json<Order>,
-) -> Result<Json<Sale>, Response> {
-    let sale = match idempotency_key(&headers) {
-        Ok(Some(key)) if state.is_lock_only => {
-            lock_only::checkout_once(state.shop, key, order).await
-        }
-        Ok(None) if state.is_lock_only => lock_only::checkout(state.shop, order).await,
-        Ok(Some(key)) => state.shop.checkout_once(key, order).await,
-        Ok(None) => state.shop.checkout(order).await,
-        Err(message) => return Err((StatusCode::BAD_REQUEST, message).into_response()),
+) -> Result<Response, CheckoutError> {
+    let outcome = match id {
+        Some(id) if state.is_lock_only => lock_only::checkout_once(state.shop, id, order).await?,
+        None if state.is_lock_only => lock_only::checkout(state.shop, order).await?,
+        Some(id) => state.shop.checkout_once(id, order).await?,
+        None => Ok(state.shop.checkout(order).await?),
     };
-    sale.map(Json).map_err(IntoResponse::into_response)
-}
-
-/// Reads the optional `Idempotency-Key` header. An invalid key is rejected rather than ignored, because the client
-/// relies on it to make retries safe.
-fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, String> {
-    let mut values = headers.get_all("idempotency-key").iter();
-    let Some(value) = values.next() else {
-        return Ok(None);
-    };
-    match (value.to_str(), values.next()) {
-        (Ok(key), None) if (1..=MAX_KEY_LENGTH).contains(&key.len()) => Ok(Some(key.to_owned())),
-        _ => Err(format!(
-            "send one Idempotency-Key with 1 to {MAX_KEY_LENGTH} ASCII characters\n"
-        )),
-    }
+    Ok(outcome.map(Json).into_response())
 }
 
 async fn product(
     State(state): State<AppState>,
     Path(id): Path<i64>,
-) -> Result<Json<Product>, CheckoutError> {
+) -> Result<Response, CheckoutError> {
     let found = store::stock_and_sold(&state.shop.pool, id).await?;
-    let (stock, sold) = found.ok_or(CheckoutError::NoSuchProduct)?;
-    Ok(Json(Product { stock, sold }))
+    let product = found.map(|(stock, sold)| Json(Product { stock, sold }));
+    Ok(product.ok_or(Declined::NoSuchProduct).into_response())
 }
 
 async fn ready(State(state): State<AppState>) -> (StatusCode, &'static str) {
@@ -105,11 +87,19 @@ async fn metrics_page(State(prometheus): State<PrometheusHandle>) -> impl IntoRe
     ([(header::CONTENT_TYPE, format)], prometheus.render())
 }
 
-impl IntoResponse for CheckoutError {
+impl IntoResponse for Declined {
     fn into_response(self) -> Response {
         match self {
             Self::NoSuchProduct => (StatusCode::NOT_FOUND, "no such product\n").into_response(),
             Self::SoldOut => (StatusCode::CONFLICT, "sold out\n").into_response(),
+        }
+    }
+}
+
+impl IntoResponse for CheckoutError {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Declined(reason) => reason.into_response(),
             // With the `axum` feature, the response has the status from `LockError::http_status`, plus `Retry-After` if
             // the lock is busy.
             Self::Lock(error) => error.into_response(),

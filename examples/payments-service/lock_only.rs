@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_runtime::distributed_lock;
+use lock_runtime::{IdempotencyKey, distributed_lock};
 use tokio::time::sleep;
 
-use crate::shop::{CheckoutError, Order, Sale, Shop, book, prepare};
+use crate::shop::{CheckoutError, Declined, Order, Sale, Shop, book, prepare};
 
 #[distributed_lock(
     key = "product:{order.product_id}",
@@ -17,27 +17,32 @@ use crate::shop::{CheckoutError, Order, Sale, Shop, book, prepare};
     on_cancel = finish,
     manager = shop.locks,
 )]
-pub(crate) async fn checkout(shop: Arc<Shop>, order: Order) -> Result<Sale, CheckoutError> {
-    let sale = prepare(&mut *shop.pool.acquire().await?, &order).await?;
-    // Widen the race window: without the lock, another process could now read the same stock.
-    sleep(Duration::from_millis(20)).await;
-    book(&mut *shop.pool.acquire().await?, sale).await
+pub(crate) async fn checkout(
+    shop: Arc<Shop>,
+    order: Order,
+) -> Result<Result<Sale, Declined>, CheckoutError> {
+    let outcome = prepare(&mut *shop.pool.acquire().await?, &order).await?;
+    if let Ok(sale) = &outcome {
+        // Widen the race window: without the lock, another process could now read the same stock.
+        sleep(Duration::from_millis(20)).await;
+        book(&mut *shop.pool.acquire().await?, sale).await?;
+    }
+    Ok(outcome)
 }
 
 /// The stock is protected by the lock of `checkout`.
 #[distributed_lock(
-    idempotency_key = "checkout:{order.user_id}:{idempotency_key}",
+    idempotency_key = "lock-only:{order.user_id}:{id}",
     ttl = "5s",
     wait = "3s",
     remember = "24h",
     request = &order,
-    name = "checkout",
     manager = shop.locks
 )]
 pub(crate) async fn checkout_once(
     shop: Arc<Shop>,
-    idempotency_key: String,
+    id: IdempotencyKey,
     order: Order,
-) -> Result<Sale, CheckoutError> {
+) -> Result<Result<Sale, Declined>, CheckoutError> {
     checkout(shop, order).await
 }

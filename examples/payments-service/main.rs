@@ -49,7 +49,8 @@ POST /v1/checkout {\"product_id\": 9921, \"user_id\": 7}
   - 500: the sale may be complete or not, so retry with the same Idempotency-Key
   - 503: the database is not available, and nothing was sold. With --lock-only, the same for the lock servers.
 
-With the header Idempotency-Key, a retry within 24 hours gets the first answer, and nothing more is sold.
+With the header Idempotency-Key, a retry within a year, or 24 hours with --lock-only, gets the first answer, and nothing
+more is sold.
 
 GET /v1/products/9921 returns {\"stock\": 49, \"sold\": 1}
 GET /ready returns 200 if more than half of the lock servers answer, else 503

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use lock_runtime::{LockError, LockManager, distributed_lock};
+use lock_runtime::{IdempotencyKey, LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
 use sqlx::{AnyConnection, AnyPool};
 
@@ -31,10 +31,17 @@ pub(crate) struct Sale {
     stock: i64,
 }
 
-#[derive(Debug)]
-pub(crate) enum CheckoutError {
+/// A final refusal, which a retry gets too.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Declined {
     NoSuchProduct,
     SoldOut,
+}
+
+#[derive(Debug)]
+pub(crate) enum CheckoutError {
+    /// Without `once_per`, only an error rolls the transaction back.
+    Declined(Declined),
     Lock(LockError),
     Database(sqlx::Error),
 }
@@ -53,22 +60,16 @@ impl Shop {
         manager = self.locks
     )]
     pub(crate) async fn checkout(self: Arc<Self>, order: Order) -> Result<Sale, CheckoutError> {
-        let sale = prepare(tx, &order).await?;
-        book(tx, sale).await
+        sell(tx, &order).await?.map_err(CheckoutError::Declined)
     }
 
-    /// Sells one item per idempotency key. The result is committed with the sale, and returned to retries for 24 hours.
+    /// Sells one item per idempotency key. The result is committed with the sale, and returned to retries for a year.
     ///
-    /// The idempotency key includes the customer, so that no one gets another customer's result.
+    /// The template includes the customer, so that no one gets another customer's result.
     #[distributed_lock(
         key = "product:{order.product_id}",
-        idempotency_key = "checkout:{order.user_id}:{idempotency_key}",
+        once_per = "checkout:{order.user_id}:{id}",
         ttl = "5s",
-        wait = "5s",
-        max_hold = "30s",
-        remember = "24h",
-        request = &order,
-        name = "checkout",
         database = self.pool,
         transaction = tx,
         redis = optional,
@@ -76,31 +77,43 @@ impl Shop {
     )]
     pub(crate) async fn checkout_once(
         self: Arc<Self>,
-        idempotency_key: String,
+        id: IdempotencyKey,
         order: Order,
-    ) -> Result<Sale, CheckoutError> {
-        let sale = prepare(tx, &order).await?;
-        book(tx, sale).await
+    ) -> Result<Result<Sale, Declined>, CheckoutError> {
+        sell(tx, &order).await
     }
 }
 
+async fn sell(
+    tx: &mut AnyConnection,
+    order: &Order,
+) -> Result<Result<Sale, Declined>, CheckoutError> {
+    let outcome = prepare(tx, order).await?;
+    if let Ok(sale) = &outcome {
+        book(tx, sale).await?;
+    }
+    Ok(outcome)
+}
+
 /// Checks the stock and returns the sale to be booked, without writing anything.
-pub(crate) async fn prepare(db: &mut AnyConnection, order: &Order) -> Result<Sale, CheckoutError> {
-    match store::stock(db, order.product_id).await? {
-        None => Err(CheckoutError::NoSuchProduct),
-        Some(..=0) => Err(CheckoutError::SoldOut),
+pub(crate) async fn prepare(
+    db: &mut AnyConnection,
+    order: &Order,
+) -> sqlx::Result<Result<Sale, Declined>> {
+    Ok(match store::stock(db, order.product_id).await? {
+        None => Err(Declined::NoSuchProduct),
+        Some(..=0) => Err(Declined::SoldOut),
         Some(stock) => Ok(Sale {
             product_id: order.product_id,
             user_id: order.user_id,
             stock: stock - 1,
         }),
-    }
+    })
 }
 
-pub(crate) async fn book(db: &mut AnyConnection, sale: Sale) -> Result<Sale, CheckoutError> {
+pub(crate) async fn book(db: &mut AnyConnection, sale: &Sale) -> sqlx::Result<()> {
     store::write_stock(db, sale.product_id, sale.stock).await?;
-    store::write_sale(db, sale.product_id, sale.user_id, sale.stock).await?;
-    Ok(sale)
+    store::write_sale(db, sale.product_id, sale.user_id, sale.stock).await
 }
 
 impl From<LockError> for CheckoutError {

@@ -75,6 +75,12 @@ async fn a_key_sells_once_for_each_customer() {
         assert_eq!(order(&one, &headers, 7, 9921).await.0, 400, "{key}");
     }
     assert_eq!(postgres.query(SALES), "4");
+
+    // A late retry of a declined order buys nothing after a restock.
+    for stock in [0, 10] {
+        postgres.query(&format!("UPDATE products SET stock = {stock}"));
+        assert_eq!(order(&one, KEY, 9, 9921).await.0, 409);
+    }
 }
 
 /// Another client of the database holds up the sale before its first write.
