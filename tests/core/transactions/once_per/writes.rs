@@ -1,6 +1,7 @@
 //! What a payment writes to PostgreSQL, and which writes of the previous payment it sees.
 
 use super::*;
+use lock_tests::{DEADLINE, Fleet, eventually};
 use tokio::sync::oneshot;
 
 #[distributed_lock(key = "account:{id}", once_per = "write:{id}", ignore = [time], remember = time, database = db, transaction = tx)]
@@ -107,7 +108,9 @@ async fn now_precedes_the_previous_payment_only_if_a_call_has_waited_for_its_row
     let down = LockManager::unavailable;
     assert_eq!(second_sees!(optional, down(), down(), at_row()), (0, 1));
 
-    let locks = alone();
-    let in_queue = tokio::task::yield_now();
-    assert_eq!(second_sees!(with_redis, locks, locks, in_queue), (1, 1));
+    let fleet = Fleet::start(1);
+    let (one, other) = (fleet.patient_manager().await, fleet.patient_manager().await);
+    let is_listed = || fleet.nodes_with("{ledger}:lock-waits") == 1;
+    let in_redis = eventually(DEADLINE, "the second replica waits", is_listed);
+    assert_eq!(second_sees!(with_redis, one, other, in_redis), (1, 1));
 }

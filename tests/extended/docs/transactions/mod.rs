@@ -14,6 +14,7 @@ mod relay;
 mod restore;
 mod totals;
 mod webhooks;
+mod without_redis;
 
 use crate::transactions::*;
 use lock_tests::Fleet;

@@ -1,8 +1,9 @@
 //! A replica that tests can kill. It makes the calls of `calls.rs`, relays the outbox with the argument `relay`,
-//! or sells carts with `carts`.
+//! sells carts with `carts`, or repeats a job with `nightly`.
 
 mod box_office;
 mod calls;
+mod nightly;
 
 use calls::{pay, transfer, webhook};
 use std::env::{args, var};
@@ -19,6 +20,9 @@ async fn publish(id: i64, message: &str) -> anyhow::Result<()> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
+    if args().any(|argument| argument == "nightly") {
+        return nightly::serve(&var("DATABASE_URL")?).await;
+    }
     let builder = lock_tests::fleet::patient_builder().node(var("LOCK_NODES")?);
     let locks = builder.build()?;
     lock_runtime::install(locks.clone())?;
