@@ -71,6 +71,10 @@ mod pages {
     struct Shutdown;
     #[doc = include_str!("../../docs/recipes/blocking-work.md")]
     struct BlockingWork;
+    #[doc = include_str!("../../docs/recipes/disconnects.md")]
+    struct Disconnects;
+    #[doc = include_str!("../../docs/recipes/slow-api.md")]
+    struct SlowApi;
     #[doc = include_str!("../../docs/recipes/fencing.md")]
     struct Fencing;
     #[doc = include_str!("../../docs/recipes/outbox.md")]

@@ -48,6 +48,11 @@ async fn the_first_command_of_the_readme_updates_each_order_once_and_exits() {
     };
     assert!(rejected.starts_with("lock `order:1` is busy"), "{lines:?}");
     assert_eq!(other, "order 2 is updated");
+
+    for line in &lines {
+        let without_times = line.split(" (waited").next().unwrap();
+        assert!(include_str!("../../../README.md").contains(without_times));
+    }
 }
 
 #[tokio::test]

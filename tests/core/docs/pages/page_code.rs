@@ -80,6 +80,13 @@ fn the_rust_of_each_page_is_compiled() {
         let mut sources: String = sources.map(|it| file(it) + "\n").collect();
         // `newcomer` builds this block in a project, because it needs a folder of migrations.
         sources += &block("docs/guide/deployment.md", "Write `main`", "rust");
+        // The README opens with the signatures of its programs' functions.
+        let readme = file("README.md");
+        sources += &readme
+            .split_once("## A lock")
+            .unwrap()
+            .1
+            .replace(" {\n", ";\n");
         for block in read(&page).split("```").skip(1).step_by(2) {
             let (language, code) = block.split_once('\n').unwrap();
             assert!(!language.is_empty(), "{name}: no language: {code}");

@@ -1,4 +1,4 @@
-//! The middleware of `docs/guide/locks.md`, as printed, and a stall with and without it.
+//! The middleware of `docs/recipes/disconnects.md`, as printed, and a stall with and without it.
 
 mod stall;
 
@@ -22,8 +22,8 @@ include!("middleware.rs");
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn the_guide_prints_the_middleware() {
-    let page = include_str!("../../../../docs/guide/locks.md");
+fn the_recipe_prints_the_middleware() {
+    let page = include_str!("../../../../docs/recipes/disconnects.md");
     assert!(page.contains(include_str!("middleware.rs")));
 }
 

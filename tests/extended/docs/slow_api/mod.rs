@@ -1,4 +1,4 @@
-//! The slow API of `docs/guide/locks.md`, with two managers on real Redis. Only the two functions at the end of its code
+//! The slow API of `docs/recipes/slow-api.md`, with two managers on real Redis. Only the two functions at the end of its code
 //! are replaced.
 
 use axum::body::Body;
@@ -155,8 +155,8 @@ impl World {
 }
 
 #[test]
-fn the_guide_prints_this_code() {
-    let page = include_str!("../../../../docs/guide/locks.md");
+fn the_recipe_prints_this_code() {
+    let page = include_str!("../../../../docs/recipes/slow-api.md");
     assert!(page.contains(include_str!("sync.rs")));
 }
 

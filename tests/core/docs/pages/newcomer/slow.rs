@@ -12,7 +12,7 @@ use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually, 
 
 /// The `cargo add` lines for a section of the README. Those of the first program come first.
 fn readme_lines(heading: &str) -> String {
-    block("README.md", "Install", "sh") + &block("README.md", heading, "sh")
+    block("README.md", "A lock", "sh") + &block("README.md", heading, "sh")
 }
 
 /// The project for a section of the README, and the code of that section.
@@ -56,7 +56,7 @@ async fn line_with(peer: &mut Peer, text: &str) -> String {
 
 async fn assert_first_program_runs(project: &Project) {
     let fleet = Fleet::start(1);
-    project.build(&block("README.md", "lock-runtime", "rust"));
+    project.build(&block("README.md", "A lock", "rust"));
     let readme = read(&repository().join("README.md"));
     let (_, prefix) = readme.split_once(" LOCK_PREFIX=").unwrap();
     let (prefix, _) = prefix.split_once(" cargo run\n").unwrap();
@@ -84,10 +84,10 @@ fn replaced(source: &str, old: &str, new: &str) -> String {
 }
 
 async fn excludes_a_second_process(source: Source, name: &'static str) -> Project {
-    let project = Project::from(source, name, &block("README.md", "Install", "sh"));
+    let project = Project::from(source, name, &block("README.md", "A lock", "sh"));
     let comment = "// No other replica is updating this order right now.";
     project.build(&replaced(
-        &block("README.md", "lock-runtime", "rust"),
+        &block("README.md", "A lock", "rust"),
         comment,
         GATE,
     ));
@@ -217,7 +217,7 @@ async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
 
 /// A service that uses rustls itself, before or after the library has connected to a Redis behind TLS.
 async fn works_in_a_host_with(feature: &str, name: &'static str, rustls: &str) {
-    let lines = block("README.md", "Install", "sh")
+    let lines = block("README.md", "A lock", "sh")
         + &format!("cargo add lock-runtime --git \"$REPOSITORY\" --features {feature}\n")
         + &format!("cargo add rustls@0.23 {rustls}");
     let project = Project::new(name, &lines);
@@ -297,7 +297,7 @@ async fn assert_job_prints_errors(project: &Project, source: &str) {
 async fn assert_log_crate_gets_errors(project: &Project) {
     project.cargo(["add", "log"]);
     let source = replaced(
-        &block("README.md", "lock-runtime", "rust"),
+        &block("README.md", "A lock", "rust"),
         "let locks =",
         "log::set_logger(&Print).unwrap(); log::set_max_level(log::LevelFilter::Warn); let locks =",
     );
