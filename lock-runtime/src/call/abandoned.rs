@@ -10,7 +10,7 @@ use crate::error::LockError;
 use crate::lease::current;
 use crate::manager::abandoned::HandlerId;
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::LockOptions;
+use crate::options::{LockOptions, OnCancel};
 
 const MAX_ABANDONED: usize = 32;
 
@@ -28,7 +28,7 @@ pub(super) fn check(manager: &ManagerInner, options: &LockOptions) -> Result<(),
 }
 
 fn id(options: &LockOptions) -> Option<HandlerId> {
-    Some((options.name, options.handler_location?))
+    (options.on_cancel == OnCancel::Handler).then_some((options.name, options.attribute?))
 }
 
 /// The count of one handler in its manager.

@@ -49,7 +49,7 @@ impl PoolMonitor {
     /// have their own outage handling, and a lock with `hold_at_least` cannot be released early.
     pub(super) fn needs_probe(&self, options: &LockOptions) -> bool {
         !options.is_job()
-            && options.hold_at_least.is_zero()
+            && options.hold_at_least().is_zero()
             && self.manager.pools.is_unreachable(self.pool)
     }
 

@@ -26,7 +26,7 @@ impl LockOptions {
         max_ttl: Duration,
         start_window_length: impl FnOnce(&Self) -> Option<Duration>,
     ) {
-        if self.ttl == NO_TTL && self.extend && self.hold_at_least.is_zero() {
+        if self.ttl == NO_TTL && self.extend && self.hold_at_least().is_zero() {
             let for_job = start_window_length(self).map(|time| MIN_JOB_TTL.max(time / 2));
             let limits = [for_job, self.max_hold(), Some(max_ttl)].into_iter();
             let longest = if self.is_once_per() {

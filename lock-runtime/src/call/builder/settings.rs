@@ -64,7 +64,7 @@ impl<R> LockRequest<R> {
     /// For a job, use `cron` or [`every`](LockRequest::every) instead.
     #[doc(alias = "lock_at_least_for")]
     pub fn hold_at_least(mut self, hold_at_least: Duration) -> Self {
-        self.options.hold_at_least = hold_at_least;
+        self.options.hold_at_least = Some(Box::new(hold_at_least));
         self
     }
 
