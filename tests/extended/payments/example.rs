@@ -70,7 +70,7 @@ async fn a_key_sells_once_for_each_customer() {
     }
     assert_eq!(order(&two, KEY, 7, 9921).await, receipt(7, 49));
     assert_eq!(order(&two, KEY, 7, 1).await.0, 422);
-    for key in ["", "ä", &"k".repeat(256), "b\r\nIdempotency-Key: c"] {
+    for key in ["", "undefined", &"k".repeat(256), "b\r\nIdempotency-Key: c"] {
         let headers = format!("Idempotency-Key: {key}\r\n");
         assert_eq!(order(&one, &headers, 7, 9921).await.0, 400, "{key}");
     }
