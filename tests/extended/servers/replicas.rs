@@ -285,5 +285,7 @@ async fn an_attempt_that_no_replica_confirms_makes_the_lock_look_busy_until_it_f
     let (first, second) = tokio::join!(acquire_error(&slow, "k", false), collision);
 
     assert!(first.is_outage() && second.is_busy(), "{first}, {second}");
+    // The failed attempt releases its key in the background.
+    eventually(DEADLINE, "the key is gone", || primary.get("k").is_none()).await;
     super::assert_refused(&other, "0 of 1 required replicas").await;
 }
