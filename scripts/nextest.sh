@@ -11,13 +11,10 @@ in_workspace() {
     RUSTC_WORKSPACE_WRAPPER=clippy-driver with_huge_pages cargo "$@" --workspace --exclude lock-benches "${test_features[@]}"
 }
 
-# Compiles the tests. Without a choice of targets, it also compiles the examples and `lockctl`: build CARGO_OPTION...
+# Compiles the tests, and fails on a warning. Without a choice of targets, it also compiles the examples and `lockctl`: build CARGO_OPTION...
 build() {
-    local log=target/build.log
     mkdir -p target
-    in_workspace nextest list "$@" --list-type binaries-only --message-format json 2>&1 >"$binaries" | tee "$log"
-    # Cargo also prints the earlier warnings of crates that did not change.
-    if grep -q '^warning: ' "$log"; then fail 'there are warnings, see above'; fi
+    CARGO_BUILD_WARNINGS=deny in_workspace nextest list "$@" --list-type binaries-only --message-format json >"$binaries"
     cargo metadata --format-version 1 --all-features >"$metadata"
 }
 

@@ -32,11 +32,24 @@ jobs:
           # scripts/released builds the last release from the history.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # Installs the toolchain of rust-toolchain.toml.
       - run: rustup toolchain install
       # A test of lockctl creates a user namespace, which Ubuntu 24.04 denies by default.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: scripts/test ${{ matrix.arguments }}
+
+  platforms:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install
+      - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
+      - run: scripts/downstream platforms
 
   advisories:
     runs-on: ubuntu-24.04
@@ -62,5 +75,5 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: LOCK_RUST_BIN="$(rustc --print sysroot)/bin" scripts/downstream newest
+      - run: scripts/downstream newest
       - run: cargo test

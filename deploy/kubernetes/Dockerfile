@@ -1,14 +1,14 @@
 # The programs of the services: payments and cron, and for operators lockctl.
 # Build it in the root of a clone of the whole repository:
 #
-#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.4.0 .
+#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.5.0 .
 #
 # This image is untested. The tests run the same programs without an image.
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .
 # The image's toolchain as it is, without the components that only developing needs.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 RUN cargo build --release --locked --package lock-examples --features payments,tls --examples
 RUN cargo build --release --locked --package lockctl
 

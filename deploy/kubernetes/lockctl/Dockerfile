@@ -1,11 +1,11 @@
 # A static lockctl, which an init container can copy into another container. docs/reference/lockctl.md says which images can run it.
 # Build it in the root of a clone of the whole repository:
 #
-#     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.4.0 .
-FROM rust:1.95.0-bookworm AS build
+#     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.5.0 .
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .
-ENV RUSTUP_TOOLCHAIN=1.95.0 RUSTFLAGS='-C target-feature=+crt-static'
+ENV RUSTUP_TOOLCHAIN=1.100.1 RUSTFLAGS='-C target-feature=+crt-static'
 # With --target, RUSTFLAGS does not apply to procedural macros, which cannot be static.
 RUN target=$(rustc --print host-tuple) \
     && cargo build --release --locked --package lockctl --target "$target" \

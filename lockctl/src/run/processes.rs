@@ -213,7 +213,7 @@ impl Processes {
     }
 
     fn names(self, processes: &[Process]) -> String {
-        let name = |it: &Process| format!("{} (pid {})", it.name.escape_debug(), it.pid);
+        let name = |it: &Process| format!("{} (pid {})", Escaped(&it.name), it.pid);
         let mut names: Vec<_> = processes.iter().take(MAX_NAMED).map(name).collect();
         if processes.len() > MAX_NAMED {
             names.push(format!("and {} more", processes.len() - MAX_NAMED));

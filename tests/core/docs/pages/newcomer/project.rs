@@ -1,6 +1,6 @@
-//! A new Cargo project outside of the workspace, on the newest Rust. All of them share one target directory.
+//! A new Cargo project outside of the workspace. All of them share one target directory.
 
-use crate::docs::pages::text::repository;
+use crate::docs::pages::text::{read, repository};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -23,7 +23,7 @@ pub(super) struct Project {
 }
 
 fn target() -> PathBuf {
-    repository().join("target/newest-rust")
+    repository().join("target/downstream")
 }
 
 fn run(command: &mut Command) -> String {
@@ -42,6 +42,8 @@ impl Project {
     pub(super) fn from(source: Source, name: &'static str, lines: &str) -> Self {
         let folder = TempDir::with_prefix("lock-tests-").unwrap();
         let project = Self { name, folder };
+        let toolchain = "rust-toolchain.toml";
+        project.write(toolchain, &read(&repository().join(toolchain)));
         project.cargo(["init", "--vcs", "none", "--name", name]);
         let (option, library) = match source {
             Source::Path => ("--path", format!("{}/lock-runtime", repository().display())),
@@ -124,15 +126,8 @@ impl Project {
     }
 
     pub(super) fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> String {
-        let programs = repository().join("target/conda/newest-rust/bin");
-        assert!(
-            programs.exists(),
-            "this test needs the newest Rust: run `scripts/test --tools newest_rust`"
-        );
-        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-        let mut cargo = Command::new(programs.join("cargo"));
+        let mut cargo = Command::new("cargo");
         cargo.args(arguments).current_dir(&self.folder);
-        cargo.env("PATH", path).env("RUSTC", programs.join("rustc"));
         cargo.env("CARGO_TARGET_DIR", target());
         // It would override the `.env` that names a test's own server.
         cargo.env_remove("DATABASE_URL");
