@@ -12,7 +12,7 @@ use lock_runtime::{Lease, LockError, LockManager, LockManagerBuilder, LockReques
 use lock_tests::{Fleet, patient_builder};
 use tokio::time::sleep;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 const SAMPLES: usize = 50;
 
 /// So long that the work of client and servers does not count.

@@ -18,11 +18,11 @@ use crate::wallet;
 
 /// How soon after a payment is opened its charge must begin. After that, the recovery job takes over: it finishes a
 /// charge that has begun, and otherwise gives up on the payment.
-const BEGIN_WITHIN: Duration = Duration::from_secs(60);
+const BEGIN_WITHIN: Duration = Duration::from_mins(1);
 
 /// The age from which an open payment must be resolved by hand. It is shorter than `remember`, after which the in-doubt
 /// marker expires, so a missing marker no longer proves that the card was not charged.
-const MAX_RECOVERABLE_AGE: Duration = Duration::from_secs(360 * 24 * 3600);
+const MAX_RECOVERABLE_AGE: Duration = Duration::from_hours(360 * 24);
 
 pub(crate) async fn pay(shop: Shop, payment: Payment) -> Result<Outcome> {
     let row = open(&shop, &payment).await?;

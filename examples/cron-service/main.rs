@@ -310,7 +310,7 @@ fn options() -> Result<Option<Options>, lexopt::Error> {
                 Some(zone) => cron.zone(&zone).map_err(|error| error.to_string())?,
                 None => cron,
             },
-            catch_up: catch_up.unwrap_or(Duration::from_secs(3600)),
+            catch_up: catch_up.unwrap_or(Duration::from_hours(1)),
         }),
         None if zone.is_some() || catch_up.is_some() => {
             return Err("--zone and --catch-up need --schedule".into());

@@ -241,15 +241,15 @@ fn moves_parameter(local: &Local) -> bool {
         (Pat::Ident(name), Expr::Path(value)) => {
             name.by_ref.is_none() && name.subpat.is_none() && value.path.is_ident(&name.ident)
         }
-        (_, Expr::Block(block)) => match &*block.block.stmts {
-            [Stmt::Local(inner), Stmt::Expr(Expr::Path(value), None)] => {
-                let positional = value.path.get_ident();
-                moves_parameter(inner)
-                    && matches!(&inner.pat, Pat::Ident(name) if Some(&name.ident) == positional)
-                    && positional.is_some_and(|name| name.to_string().starts_with("__arg"))
-            }
-            _ => false,
-        },
+        (_, Expr::Block(block))
+            if let [Stmt::Local(inner), Stmt::Expr(Expr::Path(value), None)] =
+                &*block.block.stmts =>
+        {
+            let positional = value.path.get_ident();
+            moves_parameter(inner)
+                && matches!(&inner.pat, Pat::Ident(name) if Some(&name.ident) == positional)
+                && positional.is_some_and(|name| name.to_string().starts_with("__arg"))
+        }
         _ => false,
     }
 }
@@ -259,13 +259,12 @@ fn moves_parameter(local: &Local) -> bool {
 fn precedes_parameters(statement: &Stmt) -> bool {
     let (pattern, expected) = match statement {
         Stmt::Local(local) => (Some(&local.pat), "__self"),
-        Stmt::Expr(Expr::If(condition), _) => match &*condition.cond {
-            Expr::Let(ExprLet { pat, .. }) => match &**pat {
-                Pat::TupleStruct(some) => (some.elems.first(), "__ret"),
-                _ => return false,
-            },
-            _ => return false,
-        },
+        Stmt::Expr(Expr::If(condition), _)
+            if let Expr::Let(ExprLet { pat, .. }) = &*condition.cond
+                && let Pat::TupleStruct(some) = &**pat =>
+        {
+            (some.elems.first(), "__ret")
+        }
         _ => return false,
     };
     matches!(pattern, Some(Pat::Ident(name)) if name.ident == expected)

@@ -86,7 +86,6 @@ enum Command {
 }
 
 /// Runs `lockctl` with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     execute().map_or_else(Exit::report, |()| 0).into()
 }
@@ -157,8 +156,7 @@ fn exit_for_parse_error(error: clap::Error) -> Exit {
     let has = |word: &str| std::env::args_os().any(|argument| argument == word);
     let wrong = error
         .get(ContextKind::InvalidArg)
-        .map(ToString::to_string)
-        .unwrap_or_default();
+        .map_or_default(ToString::to_string);
     let is_stray = error.kind() == ErrorKind::UnknownArgument && !wrong.starts_with('-');
     if wrong == "<COMMAND>..." || is_stray && has("run") && !has("--") {
         return Exit::new(

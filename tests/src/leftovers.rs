@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 
 /// The TTL with which [`TestNodes::free`] acquires locks. It exceeds [`DEADLINE`], so waiting for a leaked key to
 /// disappear times out before the key expires.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// The nodes that the managers of a test use: real servers, or nodes in this process.
 #[derive(Debug)]

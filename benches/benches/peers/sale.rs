@@ -174,7 +174,7 @@ pub(crate) async fn capacity() {
         sales.errors,
     );
     let minute = Sale {
-        time: Duration::from_secs(60),
+        time: Duration::from_mins(1),
         ..Sale::new(200, 200, 5)
     };
     let mut served = measure(Contender::Ours, 5, minute).await.served;

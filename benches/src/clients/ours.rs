@@ -10,7 +10,7 @@ use super::{Client, HeldLock, Reply, TTL};
 const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Longer than any test.
-const MAX_WAIT: Duration = Duration::from_secs(600);
+const MAX_WAIT: Duration = Duration::from_mins(10);
 
 /// How a cycle uses its lock.
 #[derive(Clone, Copy, Debug)]

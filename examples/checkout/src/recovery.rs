@@ -12,14 +12,14 @@ use crate::checkout::refresh;
 use crate::shop::Shop;
 
 /// The minimum interval between the job's checks of one order. Checks count towards Stripe's rate limit.
-const CHECK_EACH_ORDER_EVERY: Duration = Duration::from_secs(60);
+const CHECK_EACH_ORDER_EVERY: Duration = Duration::from_mins(1);
 const ORDERS_PER_RUN: usize = 10;
 
 /// The maximum number of concurrent checks on this replica, so that tasks do not pile up while Stripe is slow.
 const MAX_TASKS: usize = 50;
 
 /// An order is overdue if it is still open this long after it expired.
-const OVERDUE_AFTER: Duration = Duration::from_secs(5 * 60);
+const OVERDUE_AFTER: Duration = Duration::from_mins(5);
 
 pub struct Recovery {
     shop: Shop,

@@ -9,7 +9,7 @@ use crate::order::Order;
 use crate::stripe::Stripe;
 
 /// How long an unpaid order reserves its item.
-const RESERVATION: Duration = Duration::from_secs(15 * 60);
+const RESERVATION: Duration = Duration::from_mins(15);
 
 #[derive(Clone)]
 pub struct Shop {

@@ -34,7 +34,7 @@ pub(super) const ACCEPTED: [&str; 18] = [
     "crate",
 ];
 
-const DEFAULT_REMEMBER: Duration = Duration::from_secs(365 * 24 * 3600);
+const DEFAULT_REMEMBER: Duration = Duration::from_hours(365 * 24);
 /// This must exceed the default `ttl`, so that a retry outlasts the lock of a crashed process.
 const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 
@@ -83,10 +83,8 @@ pub(super) fn reject(name: &Ident, is_known: bool) -> Error {
              switch to `once_per`, because retries of its earlier requests would fail or pay twice"
                 .to_owned()
         }
-        other => match synonyms::hint(other).filter(|hint| names_only_accepted(hint)) {
-            Some(hint) => hint.to_owned(),
-            None => format!("It accepts only `{}`", ACCEPTED[1..].join("`, `")),
-        },
+        other if let Some(hint) = synonyms::hint(other) && names_only_accepted(hint) => hint.to_owned(),
+        _ => format!("It accepts only `{}`", ACCEPTED[1..].join("`, `")),
     };
     let problem = if is_known {
         format!("`once_per` does not accept `{name}`. {advice}")

@@ -48,7 +48,7 @@ fn reads_every_argument_in_any_order() {
     assert!(matches!(options.on_lost, OnLost::Continue(_)));
     assert!(options.extend.is_some_and(|extend| is_true(&extend)));
     assert!(
-        matches!(options.max_hold, Some(Time::Known(max, _)) if max == Duration::from_secs(3600))
+        matches!(options.max_hold, Some(Time::Known(max, _)) if max == Duration::from_hours(1))
     );
     assert!(options.lease.is_some_and(|name| name == "held"));
     assert!(options.fenced.is_some_and(|fenced| is_true(&fenced)));

@@ -142,7 +142,7 @@ pub(super) fn permits(value: Expr) -> Result<Expr> {
 }
 
 pub(super) fn remember(value: Expr) -> Result<Time> {
-    const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
+    const MAX_DURATION: Duration = Duration::from_hours(366 * 24);
     if !cfg!(feature = "remember") {
         return Err(Error::new_spanned(
             value,

@@ -33,7 +33,7 @@ pub(super) struct Crowd {
 impl Crowd {
     /// Records the response to a registration. Without a response, the caller waits as if there were no crowd.
     pub(super) fn update(&mut self, watched: Option<&Watched>) {
-        let Position { ahead, lag } = watched.map(|it| it.position).unwrap_or_default();
+        let Position { ahead, lag } = watched.map_or_default(|it| it.position);
         self.has_older_waiter = ahead > 0;
         self.is_crowded |= ahead >= Position::LISTED;
         if !self.is_crowded || ahead < Position::FRONT {

@@ -121,7 +121,7 @@ impl ReleaseWatch {
     ) {
         let first_expiry = found.as_ref().and_then(|found| found.first_expiry);
         self.expires = first_expiry.and_then(|end| Instant::now().checked_add(end));
-        self.watches = found.map(|found| found.watches).unwrap_or_default();
+        self.watches = found.map_or_default(|found| found.watches);
         self.head_start = head_start;
         self.not_before = Some(not_before);
     }

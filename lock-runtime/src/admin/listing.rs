@@ -20,7 +20,7 @@ use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, HumanDuration, Table};
 
 /// The time limit for scanning a node, in case a server's `SCAN` cursor never reaches the end.
-const MAX_SCAN_TIME: Duration = Duration::from_secs(600);
+const MAX_SCAN_TIME: Duration = Duration::from_mins(10);
 
 /// How many locks are inspected at once.
 const BATCH_SIZE: usize = 32;

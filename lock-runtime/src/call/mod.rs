@@ -394,7 +394,6 @@ impl Guard {
     }
 
     /// Records the outcome and releases a plain lock or a job's lock (steps 4 and 5).
-    #[must_use]
     pub fn finish(self, is_success: bool) -> Boxed<'static, ()> {
         let ended = if is_success {
             Ended::Succeeded(None)

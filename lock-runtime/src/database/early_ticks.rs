@@ -12,7 +12,7 @@ use crate::util::fmt::{HumanDuration, Utc};
 use crate::util::wall_clock::{after, span};
 
 /// How far a timestamp tick may be ahead of the database's clock.
-const MAX_AHEAD: Duration = Duration::from_secs(3600);
+const MAX_AHEAD: Duration = Duration::from_hours(1);
 
 /// Returns `done` unchanged, or `InvalidTick` if the call's tick or the stored one is too far in the future, or if
 /// their units appear to differ. `now` is the database's Unix time in milliseconds.

@@ -21,7 +21,7 @@ use crate::util::random::random;
 use crate::util::wall_clock::{after, span};
 
 /// The minimum retention of a job run whose tick is a timestamp. It is long enough for a yearly job.
-const TIMESTAMP_TICK_RETENTION: Duration = Duration::from_secs(400 * 24 * 3600);
+const TIMESTAMP_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
 
 /// Proof that a call's work is already done.
 pub(crate) enum Done {

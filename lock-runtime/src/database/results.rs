@@ -36,7 +36,7 @@ use crate::util::time::Backoff;
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// How long a background task retries storing a result or withdrawing an in-doubt marker.
-const BACKGROUND_RETRY_TIMEOUT: Duration = Duration::from_secs(3600);
+const BACKGROUND_RETRY_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// One call's handle to the row that stores its result or in-doubt marker.
 pub(crate) struct ResultRow<D> {

@@ -51,10 +51,8 @@ impl fmt::Display for LastRun {
         match self.due_in {
             Some(Duration::ZERO) => f.write_str(", may run again now"),
             Some(due_in) => write!(f, ", may run again in {}", HumanDuration(due_in)),
-            None => match self.due() {
-                Some(due) => write!(f, " for {}", Utc(due)),
-                None => write!(f, " for tick {}", self.tick),
-            },
+            None if let Some(due) = self.due() => write!(f, " for {}", Utc(due)),
+            None => write!(f, " for tick {}", self.tick),
         }
     }
 }

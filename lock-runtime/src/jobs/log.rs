@@ -12,7 +12,7 @@ use crate::util::wall_clock::{after, span};
 
 /// The shortest period for which runs are logged at `INFO`. More frequent jobs would flood the log. Nested jobs and
 /// `tick` jobs are always logged at `DEBUG`.
-const MIN_INFO_PERIOD: Duration = Duration::from_secs(60);
+const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 
 /// The longest delay between the due time and the acquisition that is not logged as a late catch-up, in addition to the
 /// random delay of `repeat`.

@@ -17,7 +17,7 @@ const MAX_KEYS: usize = 4096;
 
 /// How long two versions of a job may run side by side. If runs with another schedule keep a job from running for longer,
 /// they belong to a second job.
-const LONGEST_ROLLOUT: Duration = Duration::from_secs(3600);
+const LONGEST_ROLLOUT: Duration = Duration::from_hours(1);
 
 /// Warns if the tick looks like the current time, or if a different job has used the same key on this manager.
 pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {

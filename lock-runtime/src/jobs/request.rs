@@ -34,8 +34,8 @@ impl LockRequest {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {
     /// let locks = LockManager::in_memory();
     /// let report = || {
-    ///     let lock = locks.lock("cron:report").max_hold(Duration::from_secs(600));
-    ///     lock.every(Duration::from_secs(300))
+    ///     let lock = locks.lock("cron:report").max_hold(Duration::from_mins(10));
+    ///     lock.every(Duration::from_mins(5))
     ///         .run(|_| async { println!("reported") })
     /// };
     /// assert!(report().await.is_ok());

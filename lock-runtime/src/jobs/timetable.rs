@@ -8,7 +8,7 @@ use crate::util::wall_clock::{WallClock, after, span};
 
 /// The minimum time that an `every` job with a long period gets to succeed before it is reported as overdue. For an
 /// `every` job with no known success, it is the maximum instead.
-const OVERDUE_MARGIN: Duration = Duration::from_secs(3600);
+const OVERDUE_MARGIN: Duration = Duration::from_hours(1);
 
 const MAX_DELAY: Duration = Duration::from_secs(1);
 

@@ -271,6 +271,7 @@ impl Term {
     }
 
     /// Returns the lease on this term's lock.
+    #[must_use]
     pub fn lease(&self) -> &Lease {
         &self.0
     }

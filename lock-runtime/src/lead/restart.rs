@@ -1,7 +1,6 @@
 //! Keeps a replica in the leader election after its task has failed.
 
 use std::borrow::Borrow;
-use std::convert::Infallible;
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -22,7 +21,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// How much time must pass without a failure before the backoff resets.
-const BACKOFF_RESET_TIME: Duration = Duration::from_secs(60);
+const BACKOFF_RESET_TIME: Duration = Duration::from_mins(1);
 
 impl Lead {
     /// Keeps this replica in the election when its task returns `Err` or panics.
@@ -148,7 +147,7 @@ impl RestartingLead {
     }
 }
 
-/// A return type for a task with [`restart`](Lead::restart): `()`, `Infallible`, or `Result<T, E>` where `E: Debug`.
+/// A return type for a task with [`restart`](Lead::restart): `()`, `!`, or `Result<T, E>` where `E: Debug`.
 #[diagnostic::on_unimplemented(
     message = "`restart` cannot log the failure of a task that returns `{Self}`",
     note = "return `()`, or `Result<_, E>` where `E: Debug`"
@@ -173,7 +172,7 @@ impl Restartable for () {
     }
 }
 
-impl Restartable for Infallible {
+impl Restartable for ! {
     type Value = Self;
 
     fn into_result(self) -> Result<Self, String> {

@@ -27,7 +27,7 @@ const NEEDS: HandoverNeeds = HandoverNeeds {
     origin: Origin::New,
 };
 
-const GRACE: Duration = Duration::from_secs(600);
+const GRACE: Duration = Duration::from_mins(10);
 
 type Waiting = Pin<Box<dyn Future<Output = Result<NextTurn, NotAcquired>>>>;
 
@@ -234,7 +234,7 @@ async fn an_error_from_before_the_last_lease_is_not_used() {
 async fn a_wait_ends_to_the_millisecond() {
     let fixture = Fixture::new();
     let turn = fixture.turn();
-    record_lease(&turn, Duration::from_secs(60));
+    record_lease(&turn, Duration::from_mins(1));
     for millis in [700, 20, 3_500, 1] {
         let began = time::now();
         let error = error_of(fixture.waiting(millis).await);

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::redis::commands::encoder::Packed;
 use super::{Deadline, LockOwner, Lookup, LookupLimit, NodeError, StoredValue, Token};
-use crate::util::atomic;
 
 /// State shared by all requests with one owner token, from the attempt to acquire the lock until its release.
 #[derive(Debug)]
@@ -295,9 +294,10 @@ impl SentSet {
 
     /// Adds a node. Returns false if the set is sealed.
     fn mark(&self, node: usize) -> bool {
-        atomic::update(&self.0, |sent| {
-            (sent & Self::SEALED == 0).then_some(sent | 1 << node)
-        })
+        let with_node = |sent| (sent & Self::SEALED == 0).then_some(sent | 1 << node);
+        self.0
+            .try_update(Ordering::AcqRel, Ordering::Acquire, with_node)
+            .is_ok()
     }
 
     /// Adds every node. Used when an earlier request with the same owner token may have taken the lock on any of them.

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::telemetry::Loss;
-use crate::util::atomic;
 
 /// How a lease ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +62,9 @@ impl Expiry {
     pub(crate) fn end_after(&self, now: Instant, max_hold: Duration) {
         let end = self.age(now).saturating_add(nanos(max_hold));
         let limited = |word| (word < ENDED).then(|| end.min(word));
-        atomic::update(&self.word, limited);
+        _ = self
+            .word
+            .try_update(Ordering::AcqRel, Ordering::Acquire, limited);
     }
 
     /// The remaining time. Zero if the lease has ended.
@@ -98,7 +99,9 @@ impl Expiry {
         let until = nanos(until.saturating_duration_since(self.start)).min(self.max);
         let now = self.age(now);
         let renewed = |word| (word < ENDED && now < word).then(|| until.max(word));
-        atomic::update(&self.word, renewed);
+        _ = self
+            .word
+            .try_update(Ordering::AcqRel, Ordering::Acquire, renewed);
     }
 
     /// Ends the lease. Returns false if it had already ended.

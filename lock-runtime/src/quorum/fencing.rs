@@ -18,7 +18,7 @@ pub(super) const MAX_FENCE_ROUNDS: u32 = 8;
 
 /// How far a stored token may be ahead of the clock and still raise the proposals for other keys. A token beyond that
 /// comes from a wrong clock or from another program.
-const MAX_AHEAD: Duration = Duration::from_secs(24 * 3600);
+const MAX_AHEAD: Duration = Duration::from_hours(24);
 
 /// Creates the fencing tokens of a manager.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub(crate) struct Fences {
 impl Default for Fences {
     fn default() -> Self {
         Self {
-            ttl: Duration::from_secs(24 * 3600),
+            ttl: Duration::from_hours(24),
             clock: Arc::new(SystemTime::now),
             seen: Arc::default(),
         }

@@ -241,7 +241,7 @@ impl Server {
     /// Scales a TTL by this server's clock rate relative to the client.
     fn local_ttl(&self, client: usize, ttl: Duration) -> Duration {
         if self.scenario.has(Mutant::KeysNeverExpire) {
-            return Duration::from_secs(3600);
+            return Duration::from_hours(1);
         }
         let rate = self.scenario.clock_rates[client][self.number];
         // Simulate Redis's rounding to milliseconds, which the drift allowance must cover.
@@ -440,7 +440,7 @@ impl Server {
             self.late_record = Some(NodeCommand::new(&owner, action, no_wait()));
             return None;
         }
-        Some(record).filter(|_| has_lock || !self.scenario.has(Mutant::RecordsNeedTheLock))
+        (has_lock || !self.scenario.has(Mutant::RecordsNeedTheLock)).then_some(record)
     }
 
     /// Returns whether the last request delivered a record or result while no other owner held the lock, and resets

@@ -24,7 +24,7 @@ pub(crate) static CALL_LINES: LogThrottle = LogThrottle::new(REPEAT_INTERVAL);
 pub(crate) static OUTAGE_LINES: LogThrottle = LogThrottle::new(REPEAT_INTERVAL);
 
 /// Throttles log lines about stuck jobs. The interval is longer, because a job can stay stuck for days.
-pub(crate) static STUCK_LINES: LogThrottle = LogThrottle::new(Duration::from_secs(60));
+pub(crate) static STUCK_LINES: LogThrottle = LogThrottle::new(Duration::from_mins(1));
 
 /// Throttles log lines about questionable settings, so that each is logged only once per function.
 pub(crate) static SETTING_LINES: LogThrottle = LogThrottle::new(Duration::MAX);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The maximum number of lines per minute, which is needed because every failure could have a different reason.
 const MAX_LINES: usize = 16;

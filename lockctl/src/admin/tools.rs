@@ -14,7 +14,7 @@ enum Pool {
 }
 
 #[cfg(not(feature = "database"))]
-type Pool = std::convert::Infallible;
+type Pool = !;
 
 pub(super) struct Tools {
     pub(super) locks: LockManager,

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use lock_runtime::__private::Escaped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 

@@ -12,7 +12,7 @@ use lock_runtime::Cron;
 use crate::exit::{Exit, USAGE};
 
 /// Samples at this interval fall on every hour of the day, weekday and month within a year.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(25 * 3600);
+const SAMPLE_INTERVAL: Duration = Duration::from_hours(25);
 const SAMPLES: u32 = 366;
 
 /// Stands in a message for a zone whose name is unknown.

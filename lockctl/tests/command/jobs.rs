@@ -8,7 +8,7 @@ use lock_tests::{DEADLINE, eventually, patient_builder};
 
 use crate::site::{Site, assert_end};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 fn service(site: &Site, now: SystemTime) -> LockManager {
     let builder = patient_builder().nodes(&site.fleet.lock_nodes());

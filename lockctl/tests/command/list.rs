@@ -8,7 +8,7 @@ use lock_tests::{Cluster, Fleet, RedisServer};
 
 use crate::site::Site;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 const PATIENCE: Duration = Duration::from_secs(5);
 
 fn rows(listing: &Listing) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 mod results {
     use super::*;
 
-    const TTL: Duration = Duration::from_secs(60);
+    const TTL: Duration = Duration::from_mins(1);
 
     #[distributed_lock(key = "k", ttl = TTL, manager = locks)]
     async fn failing(locks: &LockManager) -> Result<u32, LockError> {
@@ -248,7 +248,7 @@ mod keys {
         let key = r#"eu:00007:customer 7:"a\"b":{x}"#;
         let _lease = locks
             .lock(key)
-            .ttl(Duration::from_secs(60))
+            .ttl(Duration::from_mins(1))
             .acquire()
             .await
             .expect("free");
@@ -276,7 +276,7 @@ mod keys {
         for (from, to) in [(1, 2), (2, 1), (1, 1)] {
             assert_eq!(transfer(&locks, from, to).await.expect("free"), 2);
         }
-        let request = locks.lock("account:2").ttl(Duration::from_secs(60));
+        let request = locks.lock("account:2").ttl(Duration::from_mins(1));
         let _lease = request.acquire().await.expect("free");
         for (from, to) in [(1, 2), (2, 1), (2, 2)] {
             assert!(
@@ -309,7 +309,7 @@ mod options {
         let locks = LockManager::in_memory();
         let _lease = locks
             .lock("k")
-            .ttl(Duration::from_secs(60))
+            .ttl(Duration::from_mins(1))
             .extend(false)
             .acquire()
             .await
@@ -322,7 +322,7 @@ mod options {
             "{waited:?}"
         );
         waits_forever(&locks).await.expect("the lease has expired");
-        assert!(started.elapsed() >= Duration::from_secs(60));
+        assert!(started.elapsed() >= Duration::from_mins(1));
     }
 
     #[distributed_lock(key = "tick", ttl = "10s", hold_at_least = "2s", on_busy = skip, manager = locks)]
@@ -396,7 +396,7 @@ mod assertions {
         assert!(outside.is_panic());
         let _lease = locks
             .lock("k")
-            .ttl(Duration::from_secs(60))
+            .ttl(Duration::from_mins(1))
             .acquire()
             .await
             .expect("free");

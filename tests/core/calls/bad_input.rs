@@ -6,7 +6,7 @@ use lock_runtime::{
 use lock_tests::{DEADLINE, Fleet, RedisServer, eventually_async};
 use std::time::{Duration, UNIX_EPOCH};
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 mod keys {
     use super::*;

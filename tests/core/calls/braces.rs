@@ -24,6 +24,7 @@ async fn field(tenant: (String,)) -> Result<(), LockError> {
     Ok(())
 }
 
+#[expect(clippy::useless_format, reason = "a key of this form is under test")]
 #[distributed_lock(key = format!("{}", tenant.trim()), ttl = "1m", every = "1h", on_busy = error, max_hold = "30d")]
 async fn formatted(tenant: &str) -> Result<(), LockError> {
     Ok(())
@@ -93,7 +94,7 @@ async fn braces_from_the_code_keep_their_values_and_get_one_warning() {
     }
     logs::capture();
     let locks = LockManager::in_memory();
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     for key in ["{a{b}", "{a}"] {
         let by_hand = locks.lock(key).ttl(hour / 60).remember(hour);
         let fresh = by_hand.run(|_| async { Ok::<_, ()>(1) }).await;

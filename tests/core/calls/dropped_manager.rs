@@ -8,7 +8,7 @@ use lock_tests::{DEADLINE, Fleet, Mode, Proxy, eventually, ready, stays};
 use std::time::Duration;
 
 /// Long, so that no key expires during the test.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// The number of manager threads in this process.
 fn manager_threads() -> usize {

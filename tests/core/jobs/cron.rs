@@ -222,5 +222,5 @@ async fn a_job_does_not_run_if_each_window_closes_during_its_acquisition() {
     let job = locks.lock("job").cron("* * * * *").run(|_| work());
     let error = job.await.unwrap_err();
     assert!(matches!(error, LockError::NotDue { .. }), "{error}");
-    assert!(begun().is_empty());
+    assert_eq!(begun(), [] as [String; 0]);
 }

@@ -93,7 +93,7 @@ async fn it_waits_through_an_outage_and_returns_a_mistake() {
         leader.ttl(Duration::ZERO).run(|_| work()).await,
         Err(LockError::InvalidTtl { .. })
     ));
-    assert!(begun().is_empty());
+    assert_eq!(begun(), [] as [String; 0]);
 }
 
 /// `LockStarved` fires for calls that wait.

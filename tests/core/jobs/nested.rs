@@ -171,7 +171,7 @@ async fn repeat_logs_the_cause_and_makes_another_attempt() {
         matches!(&failures[..], [line] if line.contains("with_tick")),
         "{failures:?}"
     );
-    assert!(logged("job missed").is_empty());
+    assert_eq!(logged("job missed"), [] as [String; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use lock_tests::{
 };
 use std::time::{Duration, SystemTime};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn run(locks: &LockManager, tick: impl Into<Tick>) -> Result<(), LockError> {
     let job = locks.lock("job").ttl(TTL).tick(tick);

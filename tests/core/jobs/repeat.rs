@@ -63,7 +63,7 @@ async fn a_slow_job_leaves_no_backlog() {
         3,
         "10:00, 13:00 and 16:00"
     );
-    assert!(!logged("took longer than catch_up").is_empty());
+    assert_ne!(logged("took longer than catch_up"), [] as [String; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,7 +156,7 @@ async fn a_clock_that_is_ahead_of_the_nodes_does_not_end_it() {
     set_clock(SystemTime::now() + DAY);
     spawn(repeat(&pod(), |lock| lock.cron("@hourly")));
     sleep(MINUTE).await;
-    assert!(!logged("later than the clocks").is_empty());
+    assert_ne!(logged("later than the clocks"), [] as [String; 0]);
     set_clock(time("01 00:00"));
     sleep(MINUTE).await;
     assert_eq!(begun(), ["01 00:00"]);

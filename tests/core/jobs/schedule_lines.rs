@@ -4,7 +4,7 @@ use lock_runtime::LockManager;
 use lock_tests::{Fleet, logs};
 use std::time::{Duration, UNIX_EPOCH};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 fn count(parts: [&str; 2]) -> usize {
     let has_parts = |line: &&str| parts.iter().all(|part| line.contains(part));

@@ -21,7 +21,7 @@ async fn send(ran: &Sender<()>) -> Result<(), LockError> {
 /// Two pool timeouts of 30 seconds would use up the whole window.
 #[tokio::test(start_paused = true)]
 async fn the_next_job_runs_within_a_catch_up_of_one_minute() {
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgres://shop@{}/shop", silent.local_addr().unwrap());
     let db = PgPool::connect_lazy(&url).unwrap();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 async fn run(locks: &LockManager, tick: impl Into<Tick>) -> Result<(), LockError> {
     let job = locks.lock("job").ttl(TTL).tick(tick);

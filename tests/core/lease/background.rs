@@ -5,7 +5,7 @@ use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{Cluster, DEADLINE, Fleet, Mode, eventually};
 use std::time::Duration;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 #[distributed_lock(key = "order:{id}", ttl = "60s", release = background, manager = locks)]
 async fn update(locks: &LockManager, id: usize, body: impl FnOnce()) -> Result<(), LockError> {

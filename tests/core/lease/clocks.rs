@@ -265,7 +265,7 @@ const MAX_TTL: Duration = Duration::from_secs(2);
 const SHORT_FENCE_TTL: Duration = MAX_TTL;
 
 /// Longer than the test takes.
-const LONG_FENCE_TTL: Duration = Duration::from_secs(3600);
+const LONG_FENCE_TTL: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug)]
 enum End {

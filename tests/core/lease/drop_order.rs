@@ -127,7 +127,7 @@ async fn the_lock_is_released_last_however_the_function_ends() {
 #[tokio::test]
 async fn a_busy_lock_drops_the_parameters_and_never_starts_the_function() {
     let locks = LockManager::in_memory();
-    let request = locks.lock("k").ttl(Duration::from_secs(60));
+    let request = locks.lock("k").ttl(Duration::from_mins(1));
     let _lease = request.acquire().await.expect("acquire failed");
     let events = Events::default();
     let error = call(&locks, &events, async || Ok(())).await;

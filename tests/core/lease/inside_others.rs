@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Barrier, oneshot};
 use tokio::task::JoinHandle;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug)]
 enum Outer {

@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 use lock_runtime::{LockError, LockManager, OnLost, distributed_lock};
 use lock_tests::version::is_before_7;
 use lock_tests::{DEADLINE, Fleet, Mode, Proxy, eventually, eventually_async, ready};
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ const TTL: Duration = Duration::from_secs(2);
 /// Without renewals, a lock with [`TTL`] expires several times in this time.
 const LONG: Duration = Duration::from_secs(8);
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[tokio::test(start_paused = true)]
 async fn a_function_may_run_much_longer_than_its_ttl() {
@@ -334,15 +335,6 @@ async fn the_renewal_task_ends_with_its_manager() {
     eventually(DEADLINE, "no task is left", || tasks() == before).await;
 }
 
-/// Calls a function when it is dropped.
-struct OnDrop<F: FnMut()>(F);
-
-impl<F: FnMut()> Drop for OnDrop<F> {
-    fn drop(&mut self) {
-        (self.0)();
-    }
-}
-
 #[test]
 fn acquiring_while_the_runtime_ends_fails_and_does_not_block() {
     let locks = LockManager::in_memory();
@@ -350,7 +342,7 @@ fn acquiring_while_the_runtime_ends_fails_and_does_not_block() {
     let (started, has_started) = mpsc::channel();
     let (send_acquired, acquired) = mpsc::channel();
     runtime.spawn(async move {
-        let _on_drop = OnDrop(|| {
+        let _on_drop = DropGuard::new((), |()| {
             let result = locks.lock("k").ttl(MINUTE).acquire().now_or_never();
             let _ = send_acquired.send(result.is_some_and(|result| result.is_ok()));
         });

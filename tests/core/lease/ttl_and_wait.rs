@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 /// This is also the default `max_ttl`.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 const NANOSECOND: Duration = Duration::from_nanos(1);
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, logs};
 use std::sync::Arc;
 use std::time::Duration;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 const REPORT: &str = "lock vanished from Redis";
 
 #[derive(Clone, Copy, Debug)]

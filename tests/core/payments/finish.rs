@@ -67,7 +67,7 @@ async fn no_body_begins_if_the_caller_hangs_up_while_it_waits() {
     hang_up(&locks, shop.clone().ship("ok")).await;
     drop(held);
     sleep(HOUR).await;
-    assert!(shop.steps().is_empty());
+    assert_eq!(shop.steps(), [] as [&str; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -191,5 +191,5 @@ fn without_a_tokio_runtime_the_body_does_not_run() {
         error.to_string().contains("needs a tokio runtime"),
         "{error}"
     );
-    assert!(shop.steps().is_empty());
+    assert_eq!(shop.steps(), [] as [&str; 0]);
 }

@@ -279,7 +279,7 @@ mod stress {
             .await
             .unwrap();
         for key in paid {
-            assert!(pay(locks, &key.to_string(), "again").await.unwrap() == *value);
+            assert_eq!(pay(locks, &key.to_string(), "again").await.unwrap(), *value);
         }
     }
 }

@@ -43,7 +43,7 @@ async fn functions_with_the_same_name_share_their_result_without_a_warning() {
     let locks = LockManager::in_memory();
     let first = locks.scope(webhook(1)).await.unwrap();
     assert_eq!(locks.scope(return_page(1)).await.unwrap(), first);
-    assert!(logged("share a key").is_empty());
+    assert_eq!(logged("share a key"), [] as [String; 0]);
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn requests_with_the_same_key_are_named() {
     let locks = LockManager::in_memory();
     store(&locks, "charge", "secret:1", 1).await;
     store(&locks, "refund", "secret:2", 1).await;
-    assert!(logged("share a key").is_empty());
+    assert_eq!(logged("share a key"), [] as [String; 0]);
     store(&locks, "refund", "secret:1", 1).await;
     let line = logged("share a key").concat();
     assert!(line.contains("charge") && line.contains("refund"), "{line}");

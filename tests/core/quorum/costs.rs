@@ -8,7 +8,7 @@ use std::time::Duration;
 #[global_allocator]
 static HEAP: Counted = Counted;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 #[distributed_lock(key = "order:{id}", ttl = "60s", manager = locks)]
 async fn pay(locks: &LockManager, id: u32) -> Result<(), LockError> {

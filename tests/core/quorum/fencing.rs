@@ -99,7 +99,7 @@ async fn a_client_whose_clock_is_behind_gets_a_larger_token_too() {
 
 #[tokio::test]
 async fn tokens_grow_with_any_clock() {
-    const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+    const YEAR: Duration = Duration::from_hours(365 * 24);
     for now in [
         UNIX_EPOCH,
         UNIX_EPOCH - YEAR * 100,
@@ -231,13 +231,13 @@ async fn nodes_store_a_token_for_fence_ttl() {
     let clock = Clock::default();
     clock.set(1_000_000);
     let builder = LockManager::builder().prefix("").node(node.clone());
-    let ours = clock.manager(builder.fence_ttl(Duration::from_secs(120)));
+    let ours = clock.manager(builder.fence_ttl(Duration::from_mins(2)));
     assert_eq!(fence(&ours, "k").await, 1_000_000);
     let behind = Clock::default();
     let theirs = behind.manager(LockManager::builder().prefix("").node(node.clone()));
     tokio::time::advance(Duration::from_secs(119)).await;
     assert_eq!(fence(&theirs, "k").await, 1_000_001);
-    tokio::time::advance(Duration::from_secs(25 * 3600)).await;
+    tokio::time::advance(Duration::from_hours(25)).await;
     let later = Clock::default().manager(LockManager::builder().prefix("").node(node));
     assert_eq!(fence(&later, "k").await, 1, "the node deleted the token");
 }
@@ -286,8 +286,5 @@ async fn background_work_follows_the_users_clock_without_calling_it() {
     let request = locks.lock("k").ttl(TTL).fenced(true);
     let lease = request.acquire().await.unwrap();
     let token = Duration::from_micros(lease.fence().expect("it is fenced"));
-    assert!(
-        token.abs_diff(start) < Duration::from_secs(3600),
-        "{token:?}"
-    );
+    assert!(token.abs_diff(start) < Duration::from_hours(1), "{token:?}");
 }

@@ -5,7 +5,7 @@ use lock_runtime::{LockError, LockManager};
 use lock_tests::Fleet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 fn write(fleet: &Fleet, command: &[&str]) {
     for server in fleet.servers() {

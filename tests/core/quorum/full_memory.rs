@@ -4,7 +4,7 @@ use lock_runtime::LockManager;
 use lock_tests::{DEADLINE, Fleet, RedisServer, eventually};
 use std::time::{Duration, Instant};
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 fn fill(server: &RedisServer) {
     server.set_config("maxmemory", "1");

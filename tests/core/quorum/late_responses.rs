@@ -50,7 +50,7 @@ async fn takes_no_lock_until_it_recovers(modes: &[Mode]) {
             "{error}"
         );
     }
-    let job = locks.lock("job").every(Duration::from_secs(60));
+    let job = locks.lock("job").every(Duration::from_mins(1));
     assert!(
         job.run(|_| async { Ok::<_, ()>(()) })
             .await

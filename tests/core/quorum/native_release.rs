@@ -14,7 +14,7 @@ async fn permitted() -> (Fleet, LockManager) {
 }
 
 async fn acquire(locks: &LockManager) -> Lease {
-    let request = locks.lock("k").ttl(Duration::from_secs(60));
+    let request = locks.lock("k").ttl(Duration::from_mins(1));
     request.acquire().await.expect("free")
 }
 
@@ -75,7 +75,7 @@ async fn the_script_deletes_the_mark_of_a_forced_release() {
 #[tokio::test]
 async fn hold_at_least_keeps_the_lock() {
     let (fleet, locks) = permitted().await;
-    let minute = Duration::from_secs(60);
+    let minute = Duration::from_mins(1);
     let request = locks.lock("k").ttl(minute).hold_at_least(minute);
     let lease = request.acquire().await.expect("free");
     assert_eq!(release(lease, &fleet.servers()[0]).await, (0, 1));

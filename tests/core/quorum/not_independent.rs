@@ -6,7 +6,7 @@ use lock_tests::{
 };
 use std::time::Duration;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// This is short, because a server that has just started has no vote for this long.
 const MAX_TTL: Duration = Duration::from_secs(3);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// Longer than any test takes, so a key that is gone was released and did not expire.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// Every future in this file ends after fewer polls.
 const MAX_POLLS: usize = 12;
@@ -437,7 +437,7 @@ async fn after_thousands_of_releases_on_a_broken_connection() {
     let mut leases = Vec::new();
     for first in (0..LOCKS).step_by(500) {
         let batch = (first..first + 500).map(|key| {
-            let request = locks.lock(format!("k{key}")).ttl(Duration::from_secs(600));
+            let request = locks.lock(format!("k{key}")).ttl(Duration::from_mins(10));
             request.wait(DEADLINE).acquire()
         });
         for lease in futures_util::future::join_all(batch).await {

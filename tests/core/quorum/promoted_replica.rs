@@ -7,7 +7,7 @@ use lock_runtime::{LockManager, LockManagerBuilder};
 use lock_tests::{DEADLINE, Fleet, RedisServer, eventually, patient_builder, ready};
 use std::time::{Duration, Instant};
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 const MAX_TTL: Duration = Duration::from_secs(4);
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Longer than any test takes, so a key that is gone was released and did not expire.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 fn request(locks: &LockManager) -> LockRequest {
     locks.lock("k").ttl(TTL)

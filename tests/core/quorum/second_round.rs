@@ -4,7 +4,7 @@ use lock_runtime::{LockError, LockManager, LockRequest};
 use lock_tests::{DEADLINE, Fleet, Mode, logs};
 use std::time::Duration;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Every server executes the next request with this argument, and then its connection is reset.
 fn reset_after(fleet: &Fleet, word: &str) {

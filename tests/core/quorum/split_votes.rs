@@ -5,7 +5,7 @@ use lock_runtime::{LockManager, LockManagerBuilder};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, patient_builder, ready};
 use std::time::{Duration, Instant};
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// This is long, so that a call that waits for it is clearly slower than a call that does not.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,6 +4,7 @@ use super::support::*;
 use lock_runtime::distributed_lock;
 use lock_tests::{DEADLINE, Fleet, logs};
 use std::future::pending;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
@@ -160,20 +161,12 @@ fn a_body_that_only_waits_for_its_release_is_not_reported() {
 fn a_runtime_in_a_thread_local_does_not_abort_the_process() {
     thread_local!(static RUNTIME: Runtime = paused_runtime());
 
-    struct LogsOnDrop;
-
-    impl Drop for LogsOnDrop {
-        fn drop(&mut self) {
-            tracing::info!("dropped");
-        }
-    }
-
     lock_tests::require_own_process();
     tracing_subscriber::fmt().init();
     let start_body = async {
         let locks = alone();
         let call = locks.lock("k").finish_on_cancel().run(async |_| {
-            let _guard = LogsOnDrop;
+            let _guard = DropGuard::new((), |()| tracing::info!("dropped"));
             tracing::info!("this line creates the subscriber's thread-local");
             pending::<()>().await;
         });

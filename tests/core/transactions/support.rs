@@ -8,7 +8,7 @@ pub(crate) use sqlx::postgres::PgPoolOptions;
 pub(crate) use std::time::Duration;
 
 pub(crate) const TTL: Duration = Duration::from_secs(30);
-pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const HOUR: Duration = Duration::from_hours(1);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {

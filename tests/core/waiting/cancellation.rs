@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::yield_now;
 
 /// Longer than any test takes, so a key that is gone was released and did not expire.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// Longer than a round trip to a server.
 const SHORT_TIME: Duration = Duration::from_millis(150);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, yield_now};
 
 /// Longer than any test takes, so a key that is gone was released and did not expire.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 mod heavy {
     use super::*;

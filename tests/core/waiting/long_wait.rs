@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 const TTL: Duration = Duration::from_secs(30);
 const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 pub(crate) fn lines() -> Vec<String> {
     let log = logs::captured();

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 #[tokio::test(start_paused = true)]
 async fn a_call_behind_it_returns_when_its_own_time_is_over() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const SETTING: &str = "tracking-table-max-keys";
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 fn limit_in(config: &str) -> usize {
     let value = config.lines().find_map(|line| line.strip_prefix(SETTING));

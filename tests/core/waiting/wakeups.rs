@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// This is long, so that a busy machine does not look like an outage.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -301,7 +301,7 @@ async fn busy_reports_the_remaining_time_of_the_current_holder() {
     })
     .await;
     occupy(&fleet, "k", "600000");
-    let remaining = Duration::from_secs(600);
+    let remaining = Duration::from_mins(10);
     eventually_async(DEADLINE, "the new time is reported", || async {
         match locks.lock("k").ttl(TTL).acquire().await {
             Err(LockError::Busy { retry_after, .. }) if retry_after <= remaining => Ok(()),

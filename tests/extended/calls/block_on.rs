@@ -7,7 +7,7 @@ use lock_tests::{DEADLINE, Fleet};
 use std::sync::mpsc;
 use std::time::Duration;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// More than tokio's budget of 128.
 const CALLS: usize = 150;

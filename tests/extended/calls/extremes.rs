@@ -6,11 +6,11 @@ use lock_tests::{DEADLINE, Fleet, eventually};
 use std::time::Duration;
 use tokio::time::{Instant, advance, timeout};
 
-const MAX_TTL: Duration = Duration::from_secs(60);
+const MAX_TTL: Duration = Duration::from_mins(1);
 const TTL: Duration = Duration::from_secs(10);
 const NANO: Duration = Duration::from_nanos(1);
 const MILLI: Duration = Duration::from_millis(1);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 const EXTREMES: [Duration; 8] = [
     Duration::ZERO,

@@ -16,7 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
 /// Long, so that no key expires during a test.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// For leases that expire or are renewed during a test.
 const SHORT_TTL: Duration = Duration::from_millis(1_500);

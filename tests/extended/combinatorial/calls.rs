@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
 /// No lock ends by itself while a case runs, unless an outage is to outlast it.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// Longer than the days that can pass.
 const LONG: Duration = DAY.saturating_mul(360);

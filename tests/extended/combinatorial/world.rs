@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::timeout;
 
-pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 
 /// How long an event waits for its effect, and how long a fault lasts if a call waits for its end. Each order of events must keep the
 /// rules, so on a busy machine this only changes which order is tried. It is longer than a call waits for a locked row.

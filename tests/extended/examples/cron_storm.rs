@@ -50,7 +50,7 @@ async fn one_manager_wins_each_round(contenders: usize) {
             attempts.spawn(async move {
                 let request = manager
                     .lock(format!("tick:{round}"))
-                    .ttl(Duration::from_secs(60));
+                    .ttl(Duration::from_mins(1));
                 start.wait().await;
                 request.acquire().await
             });

@@ -6,6 +6,7 @@ use lock_runtime::{LockError, LockManager};
 use lock_tests::{
     DEADLINE, Fleet, Mode, Recorder, dropped_after, eventually, eventually_async, ready,
 };
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -21,19 +22,13 @@ struct RunningCall {
     was_dropped: Arc<AtomicBool>,
 }
 
-struct SetOnDrop(Arc<AtomicBool>);
-
-impl Drop for SetOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-}
-
 impl RunningCall {
     /// Returns when the call holds the lock.
     async fn start(locks: &LockManager, key: &'static str, ttl: Duration) -> Self {
         let was_dropped = Arc::new(AtomicBool::new(false));
-        let set_on_drop = SetOnDrop(Arc::clone(&was_dropped));
+        let set_on_drop = DropGuard::new(Arc::clone(&was_dropped), |flag| {
+            flag.store(true, Ordering::SeqCst);
+        });
         let (started, start) = oneshot::channel();
         let request = locks.lock(key).ttl(ttl).wait(DEADLINE);
         let task = tokio::spawn(request.run(|_| async move {
@@ -283,7 +278,7 @@ async fn the_mark_of_another_client_does_not_count() {
 async fn a_lock_that_all_nodes_have_lost_is_found_after_its_renewal() {
     let fleet = Fleet::start(3);
     let (holder, operator) = (fleet.patient_manager().await, fleet.patient_manager().await);
-    let request = holder.lock("k").ttl(Duration::from_secs(60)).extend(false);
+    let request = holder.lock("k").ttl(Duration::from_mins(1)).extend(false);
     let lease = request.acquire().await.expect("the lock is free");
     eventually(DEADLINE, "all nodes have the lock", || {
         fleet.nodes_with("k") == 3
@@ -480,7 +475,10 @@ async fn compete_while_forced(
         assert!(forced.is_complete(), "{forced}");
     }
     record.assert_exclusive("k");
-    assert!(record.late_steps("k").is_empty());
+    assert_eq!(
+        record.late_steps("k"),
+        [] as [lock_tests::recorder::Event; 0]
+    );
     lost.load(Ordering::SeqCst)
 }
 

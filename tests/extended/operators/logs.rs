@@ -27,7 +27,7 @@ async fn the_log_reports_a_returning_node_and_a_vote_that_does_not_count() {
     capture();
     let fleet = Fleet::start(3);
     fleet.bootstrap().await;
-    let locks = fleet.builder().max_ttl(Duration::from_secs(60)).build();
+    let locks = fleet.builder().max_ttl(Duration::from_mins(1)).build();
     let locks = locks.expect("the configuration is valid");
     ready(&locks).await;
     let [first, second, _] = fleet.servers() else {

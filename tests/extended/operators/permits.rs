@@ -5,7 +5,7 @@ use lock_runtime::{Lease, LockError, LockManager};
 use lock_tests::{Cluster, DEADLINE, Fleet, RedisServer, ready};
 use std::time::Duration;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 fn permits(lock: &Inspection) -> Vec<(usize, &'static str)> {
     assert_eq!(lock.permits_error, None);

@@ -22,7 +22,7 @@ pub(crate) fn released(program: &str) -> PathBuf {
 
 /// The same call as in `program.rs`, with the key `pay`.
 async fn pay(locks: &LockManager, cents: u64, receipt: &'static str) -> Result<String, LockError> {
-    let minute = Duration::from_secs(60);
+    let minute = Duration::from_mins(1);
     let request = serde_json::json!({"currency": "EUR", "cents": cents});
     let lock = locks.lock("pay").ttl(minute).wait(minute);
     let lock = lock.remember(60 * minute).request(&request);

@@ -6,7 +6,7 @@
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use std::time::Duration;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// Only the attribute prevents a lost update. `payer.rs` has the same function in this version's form.
 #[distributed_lock(key = "account:{account}", once_per = "debit:{account}:{id}", redis = optional, database = db, transaction = tx)]

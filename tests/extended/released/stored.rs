@@ -46,7 +46,7 @@ const RERUNS: &str = "4245842590 0 6f74686572\n";
 const RESULT_KEY: &str = "{pay}:lock-result";
 const RECORD_KEY: &str = "{job}:lock-record";
 const DAY_MS: u64 = 86_400_000;
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn store(fleet: &Fleet, key: &str, value: &str, millis: u64) {
     for server in fleet.servers() {

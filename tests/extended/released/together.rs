@@ -236,7 +236,7 @@ mod heavy {
             .arg(record.path());
         command.arg("--with").arg(released("chaos"));
         let (status, lines) = Peer::start(command)
-            .finish_within(Duration::from_secs(120))
+            .finish_within(Duration::from_mins(2))
             .await;
         let output = lines.join("\n");
         assert!(status.success(), "{status}\n{output}");

@@ -22,7 +22,7 @@ use std::error::Error;
 use std::time::Duration;
 
 /// Long, so that no key expires during a test.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// A manager with one node.
 fn manager(node: impl Into<NodeSpec>, node_timeout: Duration) -> LockManager {

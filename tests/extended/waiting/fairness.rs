@@ -5,7 +5,7 @@ use lock_tests::{DEADLINE, Fleet, Recorder, eventually};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// What one task got.
 struct Share {

@@ -64,7 +64,7 @@ pub(crate) struct Queue(u128);
 
 impl Queue {
     pub(crate) fn push(&mut self, request: Request) {
-        let used = (u128::BITS - self.0.leading_zeros()).div_ceil(Request::BITS) * Request::BITS;
+        let used = self.0.bit_width().div_ceil(Request::BITS) * Request::BITS;
         assert!(
             used + Request::BITS <= u128::BITS,
             "the queue of requests is full"

@@ -148,8 +148,7 @@ impl<const C: usize, const N: usize> State<C, N> {
 
     /// The largest fencing token that a holder has got.
     pub(crate) fn largest_fence(&self) -> u8 {
-        u8::try_from(u32::BITS - self.issued_fences.leading_zeros())
-            .map_or(0, |bits| bits.saturating_sub(1))
+        u8::try_from(self.issued_fences.bit_width()).map_or(0, |bits| bits.saturating_sub(1))
     }
 
     pub(crate) fn links_mut(&mut self, client: usize) -> impl Iterator<Item = &mut Link> {

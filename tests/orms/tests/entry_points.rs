@@ -6,7 +6,7 @@ use std::time::Duration;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 
 const KEY: &str = "order";
-const TIME: Duration = Duration::from_secs(60);
+const TIME: Duration = Duration::from_mins(1);
 
 async fn body<T>(_lease_or_term: T) -> Result<(), LockError> {
     Ok(())

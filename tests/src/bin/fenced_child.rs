@@ -161,7 +161,7 @@ fn wall_clock(text: &str) -> impl Fn() -> SystemTime + Send + Sync + 'static {
         if text == "back" {
             let reads = reads.fetch_add(1, Ordering::SeqCst);
             return now
-                - Duration::from_secs(60)
+                - Duration::from_mins(1)
                     * u32::try_from(reads).expect("the number of reads is small");
         }
         let ahead: i64 = text.parse().expect("milliseconds");

@@ -81,7 +81,7 @@ macro_rules! driver_tests {
 }
 
 const TTL: Duration = Duration::from_secs(30);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Inserts the ledger's current row count as a new row. The read takes no row lock, so concurrent transactions can
 /// insert the same value.

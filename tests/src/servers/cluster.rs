@@ -16,7 +16,7 @@ pub const SLOTS: u16 = 16_384;
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a failover may take on a busy machine.
-const FAILOVER_DEADLINE: Duration = Duration::from_secs(60);
+const FAILOVER_DEADLINE: Duration = Duration::from_mins(1);
 
 /// The servers of one cluster: primaries that share the slots, and their replicas.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// How long a failover may take on a busy machine. The Sentinels have to notice the failure, elect a leader, and
 /// sometimes try again.
-pub const FAILOVER: Duration = Duration::from_secs(60);
+pub const FAILOVER: Duration = Duration::from_mins(1);
 
 /// How often the Sentinels announce their state. A longer period would delay turning an old primary into a replica.
 const PUBLISH_PERIOD: Duration = Duration::from_millis(250);

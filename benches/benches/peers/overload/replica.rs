@@ -69,7 +69,7 @@ impl Replica {
         };
         let request = request.ttl(TTL).wait(wait);
         if scenario.kind == Kind::Remember {
-            let request = request.remember(Duration::from_secs(3600)).request(&id);
+            let request = request.remember(Duration::from_hours(1)).request(&id);
             let call = request.run(move |_| sleep(body).map(move |()| Ok::<_, LockError>(id)));
             call.map(|result| matches!(result, Ok(Ok(_)))).boxed()
         } else {

@@ -90,7 +90,7 @@ impl LockRequest {
     /// # let locks = LockManager::in_memory();
     /// let pay = |cents: u64| {
     ///     let lock = locks.lock("pay:7:a1").ttl(Duration::from_secs(8));
-    ///     let lock = lock.remember(Duration::from_secs(3600)).request(&cents);
+    ///     let lock = lock.remember(Duration::from_hours(1)).request(&cents);
     ///     lock.run(move |_| async move { Ok::<_, LockError>(format!("paid {cents}")) })
     /// };
     /// assert!(pay(500).await??.is_fresh);

@@ -3,7 +3,6 @@
 //! Method lookup follows `Deref` to the first wrapper whose bounds are met, so the generated code gets the most
 //! specific implementation.
 
-use std::convert::Infallible;
 use std::fmt::{Debug, Display};
 use std::ops::Deref;
 
@@ -37,14 +36,14 @@ impl<T> Deref for Returned<'_, T> {
 
 /// The fallback for a return value that is not a `Result`, which always counts as a success.
 #[derive(Debug)]
-pub struct NoResult(Option<Infallible>);
+pub struct NoResult(Option<!>);
 
 impl NoResult {
     pub fn is_ok(&self) -> bool {
         self.0.is_none()
     }
 
-    pub fn error(&self) -> Option<&Infallible> {
+    pub fn error(&self) -> Option<&!> {
         self.0.as_ref()
     }
 }

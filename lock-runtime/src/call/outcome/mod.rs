@@ -22,7 +22,6 @@ pub(crate) mod codec;
 pub(crate) mod table;
 pub(crate) mod transaction;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -237,9 +236,9 @@ pub trait Encode<T> {
 impl<T> Encode<T> for () {}
 
 impl Replay for () {
-    type Value = Infallible;
+    type Value = !;
 
-    fn read(&self, options: &LockOptions, _: &Content) -> Result<Infallible, LockError> {
+    fn read(&self, options: &LockOptions, _: &Content) -> Result<!, LockError> {
         Err(LockError::needs_remember(&options.first_key()))
     }
 }

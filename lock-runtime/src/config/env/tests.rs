@@ -171,7 +171,7 @@ fn an_empty_variable_is_not_set() {
         for name in &NAMES[2..] {
             let builder = with(name, empty).expect(name);
             assert_eq!((builder.holder_label, builder.node_timeout), (None, None));
-            assert_eq!(builder.max_ttl, Duration::from_secs(60));
+            assert_eq!(builder.max_ttl, Duration::from_mins(1));
         }
         assert_eq!(error("LOCK_NODES", empty), ConfigError::NoNodes.to_string());
     }

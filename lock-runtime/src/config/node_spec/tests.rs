@@ -189,7 +189,7 @@ fn a_list_has_urls_and_further_hosts_of_them() {
         shown("Redis+Cluster://a,b,REDISS+SENTINEL://c,d/g"),
         ["Redis+Cluster://a,b", "REDISS+SENTINEL://c,d/g"]
     );
-    assert!(shown(" ,, ").is_empty());
+    assert_eq!(shown(" ,, "), [] as [String; 0]);
 }
 
 #[test]

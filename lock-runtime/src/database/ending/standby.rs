@@ -23,7 +23,7 @@ static LAST_STALL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// The minimum time for which transactions keep checking after a stalled commit. A successful check within that time
 /// does not end the checks, because it may have run on a different database.
-const MIN_CHECK_DURATION: Duration = Duration::from_secs(60);
+const MIN_CHECK_DURATION: Duration = Duration::from_mins(1);
 
 const STALL_MESSAGE: &str = "earlier commits are still waiting for a synchronous standby";
 

@@ -8,7 +8,7 @@ use crate::jobs::Once;
 use crate::manager::LockRequest;
 use crate::options::Timetable;
 
-const DEFAULT_CATCH_UP: Duration = Duration::from_secs(3600);
+const DEFAULT_CATCH_UP: Duration = Duration::from_hours(1);
 
 impl LockRequest {
     /// Makes this a job that succeeds once per due time of a [`Cron`](crate::Cron) schedule, across all processes.

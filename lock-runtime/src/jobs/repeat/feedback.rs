@@ -2,6 +2,7 @@
 //! caller, so they are passed through a task-local.
 
 use std::collections::{HashMap, HashSet};
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -82,18 +83,13 @@ impl Drop for AwaitedRun {
     }
 }
 
-/// Marks the running jobs if `repeat` is dropped during a call of its closure.
-struct CallInProgress<'a>(Option<&'a Reports>);
-
-impl Drop for CallInProgress<'_> {
-    fn drop(&mut self) {
-        let Some(reports) = self.0 else { return };
-        for report in reports.by_job.locked().values() {
-            if let Ok((lease, _)) = &report.acquired
-                && lease.run.ended.get().is_none()
-            {
-                lease.run.lost_its_repeat.store(true, Ordering::Release);
-            }
+/// Marks the running jobs, because `repeat` is dropped during a call of its closure.
+fn mark_abandoned(reports: &Reports) {
+    for report in reports.by_job.locked().values() {
+        if let Ok((lease, _)) = &report.acquired
+            && lease.run.ended.get().is_none()
+        {
+            lease.run.lost_its_repeat.store(true, Ordering::Release);
         }
     }
 }
@@ -153,9 +149,9 @@ impl Reports {
         let output = {
             let call = pin!(REPORTS.scope(Arc::clone(&reports), call));
             // Declared after the call, so that it is dropped while the jobs are still running.
-            let mut in_progress = CallInProgress(Some(&reports));
+            let in_progress = DropGuard::new(&*reports, mark_abandoned);
             let output = call.await;
-            in_progress.0.take();
+            DropGuard::dismiss(in_progress);
             output
         };
         let tasks = async { drop(timeout(LATE_TASK_TIMEOUT, reports.tasks.closed()).await) };

@@ -17,7 +17,7 @@ use crate::util::wall_clock::WallClock;
 const SECOND: Duration = Duration::from_secs(1);
 const RUN: Duration = Duration::from_secs(2);
 const TTL: Duration = Duration::from_secs(3);
-const CATCH_UP: Duration = Duration::from_secs(60);
+const CATCH_UP: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {

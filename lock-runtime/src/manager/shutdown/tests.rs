@@ -8,7 +8,7 @@ use crate::quorum::Grant;
 use crate::util::preemption;
 use crate::{LockManager, OnLost};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// The grace period ends right after each of the call's checks of its lease in turn.
 #[tokio::test(start_paused = true)]

@@ -37,7 +37,7 @@ use crate::util::mutex::Locked;
 
 /// The TTL of the voting record and the first-seen record. While a server votes, its voting record is refreshed on
 /// connect and hourly.
-const RECORD_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
+const RECORD_TTL: Duration = Duration::from_hours(7 * 24);
 
 /// The margin added to `max_ttl`. Uptime is reported in whole seconds, so it can be up to a second too high. After a
 /// promotion, the margin covers clock drift.

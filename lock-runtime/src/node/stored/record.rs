@@ -234,7 +234,8 @@ impl Record {
     /// Parses the stored format. Must accept the same values as `scripts/shared/record.lua`.
     fn parse(text: &[u8]) -> Option<Self> {
         let mut words = text.splitn(5, |byte| *byte == b' ');
-        let mut order = words.next()?.chunks_exact(ORDER_DIGITS).map(parse_digits);
+        let (order, _) = words.next()?.as_chunks::<ORDER_DIGITS>();
+        let mut order = order.iter().map(|digits| parse_digits(digits));
         let mut times = words
             .by_ref()
             .take(3)

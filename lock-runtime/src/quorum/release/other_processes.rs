@@ -13,7 +13,7 @@ use crate::util::mutex::Locked;
 
 /// How long a report of waiters is trusted. This is longer than most locks are held, but finite, because the node that
 /// made the report may be gone.
-const MAX_AGE: Duration = Duration::from_secs(300);
+const MAX_AGE: Duration = Duration::from_mins(5);
 
 /// How many locks are remembered.
 const MAX_LOCKS: u16 = 4096;

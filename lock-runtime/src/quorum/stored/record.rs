@@ -103,10 +103,10 @@ impl From<SystemTime> for Tick {
 
 /// The minimum retention of the last-run record of a job with `tick` or `cron`, and of the empty record that replaces a
 /// last run when an operator clears it. It exceeds a week, so that a weekly job finds its last run.
-const TICK_RETENTION: Duration = Duration::from_secs(8 * 24 * 3600);
+const TICK_RETENTION: Duration = Duration::from_hours(8 * 24);
 
 /// The minimum retention of the record of a job with `every`, so that operators have time to inspect it.
-const MIN_PERIOD_RETENTION: Duration = Duration::from_secs(24 * 3600);
+const MIN_PERIOD_RETENTION: Duration = Duration::from_hours(24);
 
 impl Schedule {
     /// Returns the parameters with which the nodes check whether the job is done.

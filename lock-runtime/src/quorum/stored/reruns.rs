@@ -21,7 +21,7 @@ use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy};
 use crate::util::time::between;
 
 /// How long a rerun request stays valid.
-pub(crate) const RERUN_TTL: Duration = Duration::from_secs(3600);
+pub(crate) const RERUN_TTL: Duration = Duration::from_hours(1);
 
 /// How many jobs can have a request at a time.
 const MAX_REQUESTS: usize = 256;

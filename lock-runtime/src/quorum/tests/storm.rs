@@ -18,7 +18,7 @@ use crate::util::time::between;
 
 const NODE_TIMEOUT: Duration = Duration::from_millis(250);
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// A simulated connection that adds random delays or, with `is_silent`, lets every request time out.
 #[derive(Debug)]

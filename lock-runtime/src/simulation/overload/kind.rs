@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{LockError, LockManager, LockRequest};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {

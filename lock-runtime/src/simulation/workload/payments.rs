@@ -16,7 +16,7 @@ use crate::simulation::scenario::{FAULTS_END, MAX_TTL, MAX_WAIT, MOVING_TTL, ref
 use crate::{LockError, OnLost};
 
 /// The TTL of stored results, long enough that none expires during a simulation.
-const RESULT_TTL: Duration = Duration::from_secs(3600);
+const RESULT_TTL: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy)]
 struct Plan {

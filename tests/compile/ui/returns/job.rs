@@ -18,7 +18,7 @@ async fn no_tick(due: &str) -> Result<(), LockError> {
 }
 
 async fn by_hand(locks: LockManager) {
-    let job = locks.lock("report").every(Duration::from_secs(300));
+    let job = locks.lock("report").every(Duration::from_mins(5));
     let _ = job.run(|_| async { 8 }).await;
 }
 

@@ -3,7 +3,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use lock_runtime::distributed_lock;
 
 /// The start of a week with a run: Monday, 30 December 2024.
-const FIRST_WEEK: Duration = Duration::from_secs(1_735_516_800);
+const FIRST_WEEK: Duration = Duration::from_hours(20_087 * 24);
 const SECONDS_PER_WEEK: u64 = 7 * 24 * 3600;
 
 #[distributed_lock(key = "cron:payroll", cron = "0 3 * * WED", max_hold = "30m", lease = lease)]

@@ -32,7 +32,7 @@ mod month {
     #[tokio::test]
     async fn the_job_skips_at_noon() {
         let billing = Billing::default();
-        let noon = UNIX_EPOCH + YEAR_2030 + Duration::from_secs(12 * 3600);
+        let noon = UNIX_EPOCH + YEAR_2030 + Duration::from_hours(12);
         LockManager::in_memory_at(noon)
             .scope(billing.remind())
             .await;

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use lock_runtime::{LockManager, distributed_lock};
 
-const YEAR_2030: Duration = Duration::from_secs(1_893_456_000);
+const YEAR_2030: Duration = Duration::from_hours(21_915 * 24);
 
 #[derive(Default)]
 struct Billing(AtomicU32);
@@ -26,7 +26,7 @@ impl Billing {
 #[tokio::test]
 async fn reminds_at_three() {
     let billing = Billing::default();
-    let due = UNIX_EPOCH + YEAR_2030 + Duration::from_secs(3 * 3600);
+    let due = UNIX_EPOCH + YEAR_2030 + Duration::from_hours(3);
     LockManager::in_memory_at(due).scope(billing.remind()).await;
     assert_eq!(billing.0.load(Ordering::Relaxed), 1);
 }
@@ -36,6 +36,6 @@ async fn january_has_23_reminders() {
     let billing = Arc::new(Billing::default());
     let locks = LockManager::in_memory_at(UNIX_EPOCH + YEAR_2030);
     tokio::spawn(locks.repeat_with(billing.clone(), Billing::remind));
-    tokio::time::sleep(Duration::from_secs(31 * 24 * 3600)).await;
+    tokio::time::sleep(Duration::from_hours(31 * 24)).await;
     assert_eq!(billing.0.load(Ordering::Relaxed), 23);
 }

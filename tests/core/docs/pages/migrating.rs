@@ -12,7 +12,7 @@ async fn ship_order(locks: &LockManager, id: u64) -> anyhow::Result<()> {
     locks
         .lock(format!("order:{id}"))
         .ttl(Duration::from_secs(10))
-        .max_hold(Duration::from_secs(15 * 60))
+        .max_hold(Duration::from_mins(15))
         .run(|_lease| ship(id))
         .await?
 }
@@ -50,7 +50,7 @@ async fn hourly_digest(locks: &LockManager, redis: &Redis) -> anyhow::Result<()>
     }
 }
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 static SHIPPING_STARTED: Notify = Notify::const_new();
 static SHIPPING_MAY_END: Notify = Notify::const_new();

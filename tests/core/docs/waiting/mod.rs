@@ -21,7 +21,7 @@ mod migration {
 
     async fn apply_missing_steps() {
         if APPLIED.load(SeqCst) == 0 {
-            tokio::time::sleep(Duration::from_secs(120)).await;
+            tokio::time::sleep(Duration::from_mins(2)).await;
             APPLIED.fetch_add(1, SeqCst);
         }
     }

@@ -2,6 +2,7 @@
 
 use lock_runtime::{Lease, LockError, LockManager, LockRequest, OnLost, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, dropped_after, eventually, ready, stays};
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -16,13 +17,13 @@ mod several_servers;
 mod time_limit;
 
 /// No key expires during a test.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// A lock that is not renewed expires during the test.
 const SHORT_TTL: Duration = Duration::from_secs(3);
 
 /// No test waits for this long. A shutdown with this grace period must end earlier.
-pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const HOUR: Duration = Duration::from_hours(1);
 
 fn request(locks: &LockManager, key: &str) -> LockRequest {
     locks.lock(key).ttl(TTL)
@@ -202,28 +203,17 @@ async fn start_shutdown<T>(
     shutdown
 }
 
-/// When it is dropped, it counts the nodes that have the lock.
-struct CountNodesOnDrop {
-    fleet: Arc<Fleet>,
-    nodes: Arc<AtomicUsize>,
-}
-
-impl Drop for CountNodesOnDrop {
-    fn drop(&mut self) {
-        self.nodes
-            .store(self.fleet.nodes_with("k"), Ordering::SeqCst);
-    }
-}
-
 #[tokio::test]
 async fn a_function_that_does_not_end_in_time_is_stopped_before_its_lock_is_released() {
     let fleet = Arc::new(Fleet::start(5));
     let locks = fleet.patient_manager().await;
     let nodes = Arc::new(AtomicUsize::new(0));
-    let count_nodes = CountNodesOnDrop {
-        fleet: Arc::clone(&fleet),
-        nodes: Arc::clone(&nodes),
-    };
+    let count_nodes = DropGuard::new(
+        (Arc::clone(&fleet), Arc::clone(&nodes)),
+        |(fleet, nodes)| {
+            nodes.store(fleet.nodes_with("k"), Ordering::SeqCst);
+        },
+    );
     let call = start(request(&locks, "k"), |_| async move {
         let _count_nodes = count_nodes;
         std::future::pending::<()>().await;

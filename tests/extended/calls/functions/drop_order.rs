@@ -182,7 +182,7 @@ async fn waiting(
 #[tokio::test]
 async fn a_call_that_is_cancelled_while_it_waits_drops_its_parameters() -> Result<(), LockError> {
     let locks = LockManager::in_memory();
-    let request = locks.lock("k").ttl(Duration::from_secs(60));
+    let request = locks.lock("k").ttl(Duration::from_mins(1));
     let lease = request.clone().acquire().await?;
     let call = waiting(&locks, Tracked("used"), Tracked("unnamed"), "");
     let elapsed = tokio::time::timeout(Duration::from_millis(100), call).await;

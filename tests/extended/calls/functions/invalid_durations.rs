@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[distributed_lock(key = "k", ttl = ttl, manager = locks)]
 async fn with_ttl(locks: &LockManager, ttl: Duration) -> Result<(), LockError> {

@@ -148,7 +148,7 @@ async fn no_statement_runs_in_an_outage_or_while_the_lock_is_busy() {
     let locks = LockManager::in_memory();
     let held = locks
         .lock("order")
-        .ttl(Duration::from_secs(60))
+        .ttl(Duration::from_mins(1))
         .acquire()
         .await
         .expect("free");

@@ -112,7 +112,7 @@ fn tiles_show_the_present_or_no_value() {
     let dashboard = dashboard();
     let tiles = panels(&dashboard).filter(|panel| panel["type"] == "stat");
     let tiles: Vec<_> = tiles.collect();
-    assert!(!tiles.is_empty());
+    assert_ne!(tiles, [] as [&serde_json::Value; 0]);
     for tile in tiles {
         let title = text(&tile["title"]);
         let has_text = tile["fieldConfig"]["defaults"]["noValue"].is_string();

@@ -26,7 +26,7 @@ async fn restart(servers: &[RedisServer], disk: Disk) {
 }
 
 /// Longer than a test.
-const LONG_MAX_TTL: Duration = Duration::from_secs(600);
+const LONG_MAX_TTL: Duration = Duration::from_mins(10);
 
 /// All nodes restart without their data, while the process of a holder cannot reach them.
 async fn lose_data_unnoticed() -> (Fleet, LockManager, Lease) {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 /// The clock of the first holder is wrong by this time. So its token is larger than any token that is made from a
 /// correct clock.
-const AHEAD: Duration = Duration::from_secs(600);
+const AHEAD: Duration = Duration::from_mins(10);
 
 /// The token of a holder that has the lock on a majority without these nodes.
 async fn token_without(locks: &LockManager, excluded: &[&RedisServer]) -> u64 {

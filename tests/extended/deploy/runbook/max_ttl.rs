@@ -6,7 +6,7 @@ use lock_tests::{DEADLINE, Disk, Fleet, eventually, eventually_async};
 use std::time::Duration;
 
 const SHORT: Duration = Duration::from_secs(2);
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 /// After a restart, a node does not vote for `max_ttl`, and each process uses its own `max_ttl` for this.
 /// So a process with a short one counts the vote too early.

@@ -7,7 +7,7 @@ use lock_tests::{DEADLINE, Fleet, RedisServer};
 use std::time::{Duration, UNIX_EPOCH};
 
 const TTL: Duration = Duration::from_secs(6);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A daily schedule whose next due time is hours away.
 fn schedule() -> String {

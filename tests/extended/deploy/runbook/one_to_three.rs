@@ -6,7 +6,7 @@ use lock_tests::{DEADLINE, Fleet, RedisServer};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(6);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// Calls a job and a payment, and returns whether each of them ran.
 async fn runs(locks: &LockManager, name: &str) -> (bool, bool) {

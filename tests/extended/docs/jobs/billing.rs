@@ -2,6 +2,7 @@
 
 use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Disk, Fleet, Postgres, eventually, eventually_async};
+use std::mem::DropGuard;
 use std::time::{Duration, Instant};
 include!("tenants.rs");
 
@@ -21,24 +22,16 @@ fn five_tenants() -> Postgres {
 
 tokio::task_local!(static IS_BROKEN: bool);
 
-/// Time is skipped while this exists. With the clock paused, each wait for the database would time out.
-struct FastForward;
-
-impl Drop for FastForward {
-    fn drop(&mut self) {
-        tokio::time::resume();
-    }
-}
-
 async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
     let insert = sqlx::query("INSERT INTO debits VALUES ($1)");
     insert.bind(tenant).execute(tx).await?;
     let is_broken = IS_BROKEN.try_get().unwrap_or(false);
     match tenant {
         2 if is_broken => {
+            // The clock resumes when this is stopped, or each wait for the database would time out.
             tokio::time::pause();
-            let _until_stopped = FastForward;
-            tokio::time::sleep(Duration::from_secs(3600)).await;
+            let _until_stopped = DropGuard::new((), |()| tokio::time::resume());
+            tokio::time::sleep(Duration::from_hours(1)).await;
             Ok(())
         }
         3 if is_broken => std::panic::resume_unwind(Box::new("by the test")),
@@ -244,7 +237,7 @@ async fn a_query_that_never_returns_is_cancelled_in_time_for_another_run() {
     })
     .await;
     tokio::time::pause();
-    let ended = tokio::time::timeout(Duration::from_secs(3600), attempt).await;
+    let ended = tokio::time::timeout(Duration::from_hours(1), attempt).await;
     tokio::time::resume();
     let error = ended
         .expect("it ends within catch_up")

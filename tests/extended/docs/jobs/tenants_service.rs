@@ -32,7 +32,7 @@ async fn main() -> anyhow::Result<()> {
     lock_runtime::transaction::create_table(&db).await?;
     start_billing(&locks, db);
     terminate.recv().await;
-    let shutdown = locks.shutdown(Duration::from_secs(60));
+    let shutdown = locks.shutdown(Duration::from_mins(1));
     tokio::join!(biased; shutdown, async { SHUTDOWN_STARTED.notify_one() });
     Ok(())
 }

@@ -92,7 +92,7 @@ pub(super) async fn keys_and_refusals(framework: &'static str) {
     let refusals = invalid.into_iter().chain(outage).chain([("x:a", 401)]);
     join_all(refusals.map(async |(payment, status)| {
         assert_eq!(service.status(payment, 500).await, Some(status));
-        assert!(backend.provider.charges(payment).is_empty());
+        assert_eq!(backend.provider.charges(payment), [] as [u64; 0]);
         assert_eq!(backend.booking(payment).await, None);
     }))
     .await;

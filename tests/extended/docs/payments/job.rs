@@ -32,7 +32,7 @@ async fn it_gives_up_what_has_not_begun_and_tries_again_within_a_minute_after_a_
     backend.let_minutes_pass(10 * 60).await;
     assert_eq!(backend.until_closed("3:open").await, r#""givenup""#);
     assert_eq!(service.retry("3:open").await.unwrap().0, 410);
-    assert!(backend.provider.charges("3:open").is_empty());
+    assert_eq!(backend.provider.charges("3:open"), [] as [u64; 0]);
 
     let pause = "SELECT due BETWEEN now() AND now() + interval '1 minute' FROM payments WHERE outcome IS NULL";
     eventually(4 * DEADLINE, "the job postpones the other one", || {
@@ -96,7 +96,7 @@ async fn a_call_that_loses_to_give_up_gets_that_outcome_even_if_give_up_has_cras
         postgres.query(&format!("UPDATE payments SET outcome = NULL, created = now() - interval '{age}h' WHERE customer = 2"));
         assert_eq!(service.retry("2:a").await.unwrap().0, 410, "{receipt}");
     }
-    assert!(backend.provider.charges("2:a").is_empty());
+    assert_eq!(backend.provider.charges("2:a"), [] as [u64; 0]);
 }
 
 #[tokio::test]

@@ -191,7 +191,7 @@ async fn a_receipt_outlasts_redis_and_an_outage_of_the_database_charges_nothing(
     drop(backend.postgres);
     for payment in ["1:b", "2:b", "3:b"] {
         assert_eq!(service.status(payment, 500).await, Some(503), "{payment}");
-        assert!(backend.provider.charges(payment).is_empty());
+        assert_eq!(backend.provider.charges(payment), [] as [u64; 0]);
     }
 }
 

@@ -41,5 +41,5 @@ async fn two_tabs_pay_a_declined_order_with_one_charge() {
     assert_eq!(tab(0).await.unwrap().0, 402);
     assert_eq!(tab(declines()).await, first);
     backend.assert_paid_once(&key(1), first).await;
-    assert!(backend.provider.charges(&key(2)).is_empty());
+    assert_eq!(backend.provider.charges(&key(2)), [] as [u64; 0]);
 }

@@ -121,7 +121,7 @@ mod entries {
     #[tokio::test]
     async fn the_fee_is_charged_once_and_claims_the_account() {
         let (postgres, db) = account_with_100_cents().await;
-        let three_o_clock = std::time::UNIX_EPOCH + Duration::from_secs(1_735_700_400);
+        let three_o_clock = std::time::UNIX_EPOCH + Duration::from_hours(482_139);
         for _replica in 0..2 {
             let locks = LockManager::in_memory_at(three_o_clock);
             locks.scope(charge_fee(&db)).await.unwrap();

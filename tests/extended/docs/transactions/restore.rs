@@ -42,7 +42,7 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
         assert!(output.status.success(), "{line}: {output:?}");
     }
     // A replica looks for requests once a minute.
-    let limit = Duration::from_secs(60) + DEADLINE;
+    let limit = Duration::from_mins(1) + DEADLINE;
     let is_booked = || async {
         let count = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM ledger");
         count.fetch_one(&reader).await.unwrap() == 1

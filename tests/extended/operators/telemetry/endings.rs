@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 const PLAIN: &[&str] = &["plain", "finish", "permits"];
 const STORES: &[&str] = &["job", "remember"];

@@ -42,7 +42,7 @@ async fn the_gauges_show_a_killed_node_and_a_restarted_one() {
     metrics_recorder::install();
     let fleet = Fleet::start(3);
     fleet.bootstrap().await;
-    let locks = fleet.builder().max_ttl(Duration::from_secs(60)).build();
+    let locks = fleet.builder().max_ttl(Duration::from_mins(1)).build();
     let locks = locks.expect("the configuration is valid");
     let nodes: Vec<_> = fleet.servers().iter().map(RedisServer::name).collect();
     for node in &nodes {

@@ -7,7 +7,7 @@ use lock_tests::{DEADLINE, Fleet, eventually};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn request(locks: &LockManager, key: &str) -> LockRequest {
     let lock = locks.lock(format!("{key}:{SECRET}")).name("payment");

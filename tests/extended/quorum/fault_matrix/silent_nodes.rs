@@ -9,7 +9,7 @@ use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, eventually_asyn
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// An acquire that waits for a silent node takes this long. This is much longer than any delay of a busy machine.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);

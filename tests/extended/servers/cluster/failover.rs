@@ -11,7 +11,7 @@ use tokio::time::timeout;
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest time that a failover takes on a busy machine.
-const LONG: Duration = Duration::from_secs(60);
+const LONG: Duration = Duration::from_mins(1);
 
 async fn cluster_with_replicas() -> Cluster {
     Cluster::options()

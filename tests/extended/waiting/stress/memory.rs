@@ -10,7 +10,7 @@ use tokio::task::yield_now;
 #[global_allocator]
 static HEAP: Counted = Counted;
 
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 const HOLD_AT_LEAST: Duration = Duration::from_millis(3);
 const KEYS: usize = 100;
 const CONCURRENT_KEYS: usize = 32;

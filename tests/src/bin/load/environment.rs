@@ -23,7 +23,7 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/k6/checkout
 const ORDERS_FILE: &str = "orders.txt";
 
 /// How long k6 may run past the planned end of the load, to wait for outstanding responses.
-const EXTRA_TIME: Duration = Duration::from_secs(60);
+const EXTRA_TIME: Duration = Duration::from_mins(1);
 
 pub(crate) struct Environment {
     pub(crate) fleet: Fleet,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The lock TTL, which is long enough that a leaked key is counted before it expires.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// The number of tasks that use keys.
 const WORKERS: usize = 32;

@@ -100,7 +100,7 @@ const MIN_ROUND_TRIPS_PER_TIMEOUT: u32 = 4;
 const MIN_TIMEOUTS_PER_TTL: u32 = 10;
 
 /// The `max_ttl` above which the check points out how long a restarted node is excluded from the quorum.
-const LONG_MAX_TTL: Duration = Duration::from_secs(600);
+const LONG_MAX_TTL: Duration = Duration::from_mins(10);
 
 /// Returns all findings for the deployment, most severe first.
 pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {

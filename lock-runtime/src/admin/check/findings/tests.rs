@@ -49,7 +49,7 @@ fn deployment(found: impl IntoIterator<Item = ServerFound>) -> Deployment {
         needed: nodes.len() / 2 + 1,
         nodes,
         node_timeout: Duration::from_millis(50),
-        max_ttl: Duration::from_secs(60),
+        max_ttl: Duration::from_mins(1),
         risks: RiskSettings {
             accepted: Risks::default().with(Risk::ALL),
             ..RiskSettings::default()

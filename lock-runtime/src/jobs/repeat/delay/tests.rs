@@ -18,8 +18,8 @@ use crate::util::random::seeded;
 use crate::util::wall_clock::{WallClock, span};
 
 const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_secs(60);
-const HOUR: Duration = Duration::from_secs(3600);
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// tokio rounds each sleep up to a millisecond.
 const ROUNDING: Duration = Duration::from_millis(3);

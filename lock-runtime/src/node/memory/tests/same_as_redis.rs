@@ -21,7 +21,7 @@ use crate::node::{
 const KEY: &str = "k";
 
 /// The unit of all TTLs here. Times are rounded to whole hours, so the test's own running time does not matter.
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn rounded(time: Duration) -> Duration {
     HOUR * u32::try_from((time + HOUR / 2).as_secs() / HOUR.as_secs()).expect("a short time")

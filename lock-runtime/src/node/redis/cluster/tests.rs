@@ -181,7 +181,7 @@ async fn a_request_is_not_redirected_after_its_release() {
         Err(NodeError::not_asked("decided without it"))
     );
     assert_eq!(pair.received(0), ["SET"]);
-    assert!(pair.received(1).is_empty());
+    assert_eq!(pair.received(1), [] as [String; 0]);
 }
 
 #[tokio::test]
@@ -206,7 +206,7 @@ async fn a_renewal_is_not_redirected_after_the_end_of_its_lease() {
         renewing.await,
         Err(NodeError::not_asked("the lease has ended"))
     );
-    assert!(pair.received(1).is_empty());
+    assert_eq!(pair.received(1), [] as [String; 0]);
 }
 
 #[tokio::test]

@@ -264,7 +264,7 @@ impl Connection {
             outbox.callers.push_back(asking);
         }
         let shared = request.request.packed.get().map(|(_, shared)| shared);
-        let command = command.or(shared).map(Packed::bytes).unwrap_or_default();
+        let command = command.or(shared).map_or_default(Packed::bytes);
         outbox.bytes.extend_from_slice(command);
         if before == 0 && needs_task && !outbox.expects_burst && outbox.write() {
             needs_task = !outbox.has_timer;

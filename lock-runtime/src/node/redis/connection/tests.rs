@@ -153,7 +153,7 @@ async fn the_number_of_waiting_commands_is_limited() {
 #[tokio::test(start_paused = true)]
 async fn a_server_that_does_not_answer_is_silent_and_then_disconnected() {
     let (connection, mut server) = connected();
-    let idle = Duration::from_secs(3600);
+    let idle = Duration::from_hours(1);
     tokio::time::sleep(idle).await;
     assert!(!connection.is_silent(), "no command waits");
 

@@ -63,7 +63,7 @@ impl Source {
     pub(super) fn interval(&self) -> Duration {
         match self {
             Self::File(_) => Duration::from_millis(250),
-            Self::Provider(_) => Duration::from_secs(60),
+            Self::Provider(_) => Duration::from_mins(1),
         }
     }
 

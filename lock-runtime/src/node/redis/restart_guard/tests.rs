@@ -1,6 +1,6 @@
 use super::*;
 
-const MAX_TTL: Duration = Duration::from_secs(60);
+const MAX_TTL: Duration = Duration::from_mins(1);
 
 const SEVERAL_NODES: Option<Duration> = Some(MAX_TTL);
 
@@ -72,7 +72,7 @@ async fn a_promoted_server_votes_when_it_was_seen_for_as_long_as_the_longest_lea
     let other = text("abc");
     let remaining = |seconds| Err(NodeError::Abstains(Duration::from_secs(seconds)));
     assert_eq!(votes("x", &other), remaining(61));
-    tokio::time::advance(Duration::from_secs(60)).await;
+    tokio::time::advance(Duration::from_mins(1)).await;
     assert_eq!(
         votes("x", &other),
         remaining(1),

@@ -15,7 +15,7 @@ use crate::quorum::{Fences, Strategy};
 use crate::runtime::Runtime;
 
 const TTL: Duration = Duration::from_secs(8);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn node() -> Arc<dyn Node> {
     Arc::new(MemoryNode::new())

@@ -134,7 +134,7 @@ impl World {
         let locks = self.locks.clone();
         let mut load = JoinSet::new();
         load.spawn(async move {
-            for number in 0.. {
+            for number in 0..=u32::MAX {
                 let request = locks.lock(format!("load:{number}")).ttl(TTL);
                 tokio::spawn(async { request.acquire().await.map(drop) });
                 sleep(millis(1)).await;

@@ -24,7 +24,7 @@ impl World {
         let locks = self.locks.clone();
         let mut load = JoinSet::new();
         load.spawn(async move {
-            for number in 0.. {
+            for number in 0..=u32::MAX {
                 tokio::spawn(locks.lock(format!("new:{number}")).ttl(TTL).acquire());
                 sleep(millis(50)).await;
             }

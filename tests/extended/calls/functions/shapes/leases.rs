@@ -18,7 +18,7 @@ impl Service {
         ttl = "8s",
         on_lost = cancel,
         extend = self.renews,
-        max_hold = Duration::from_secs(60),
+        max_hold = Duration::from_mins(1),
         lease = lease,
         fenced = !self.renews,
         manager = self.locks

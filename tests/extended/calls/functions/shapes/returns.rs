@@ -258,7 +258,7 @@ async fn with_todo(_unused: u8) -> Outcome<impl Display> {
 }
 
 #[distributed_lock(key = "r", ttl = "8s", manager = locks())]
-async fn never_ending(ticks: mpsc::Sender<()>) -> Outcome<std::convert::Infallible> {
+async fn never_ending(ticks: mpsc::Sender<()>) -> Outcome<!> {
     loop {
         assert_holds("r");
         if ticks.send(()).await.is_err() {
@@ -284,6 +284,34 @@ async fn functions_that_panic_or_never_return() {
         third = async { (ticked.recv().await, ticked.recv().await, ticked.recv().await).2 } => {
             assert_eq!(third, Some(()));
         }
+    }
+}
+
+#[distributed_lock(
+    key = match target {
+        Some(text) if let Ok(id) = text.parse::<u8>() => format!("order:{id}"),
+        _ => "orders".to_owned(),
+    },
+    ttl = "8s",
+    manager = locks(),
+)]
+async fn always_fails(target: Option<&str>, expected_key: &str) -> Result<!, AnyError> {
+    assert_holds(expected_key);
+    match target {
+        Some(text) if let Ok(id) = text.parse::<u8>() => Err(format!("order {id}").into()),
+        _ => Err("all orders".into()),
+    }
+}
+
+#[tokio::test]
+async fn the_never_type_and_if_let_guards() {
+    for (target, key, message) in [
+        (Some("07"), "order:7", "order 7"),
+        (Some("x"), "orders", "all orders"),
+        (None, "orders", "all orders"),
+    ] {
+        let Err(error) = always_fails(target, key).await;
+        assert_eq!(error.to_string(), message);
     }
 }
 

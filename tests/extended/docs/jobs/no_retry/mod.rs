@@ -39,7 +39,7 @@ async fn a_rolling_restart_leaves_no_claim_and_no_error() {
     }
     service.finish(running, SUCCESS).await;
     service.assert_delivered_once_except(&[]);
-    assert!(service.unconfirmed().is_empty());
+    assert_eq!(service.unconfirmed(), [] as [i64; 0]);
     let log = &service.log;
     assert_eq!(log.matches("stopped before recipient").count(), 3, "{log}");
     assert!(!log.contains("ERROR"), "{log}");
@@ -55,7 +55,7 @@ async fn a_provider_that_refuses_connections_strands_no_recipient() {
             replica.write_line("refused");
         }
         service.finish(replica, "three mails in a row").await;
-        assert!(service.unconfirmed().is_empty());
+        assert_eq!(service.unconfirmed(), [] as [i64; 0]);
     }
     service.run(DUE, SUCCESS).await;
     service.assert_delivered_once_except(&[]);
@@ -126,7 +126,7 @@ async fn each_sigkill_leaves_one_claim_for_an_operator_to_resolve() {
     // The requested run starts after midnight, but belongs to the day of its due time.
     service.run(DUE + 20 * HOUR, SUCCESS).await;
     service.assert_delivered_once_except(&[]);
-    assert!(service.unconfirmed().is_empty());
+    assert_eq!(service.unconfirmed(), [] as [i64; 0]);
 }
 
 #[tokio::test]
