@@ -2,6 +2,7 @@
 
 use lock_tests::Authority;
 use lock_tests::certificates::Validity;
+use lock_tests::port::ReservedPort;
 
 use crate::database::{site, with_receipts};
 use crate::site::Site;
@@ -181,6 +182,82 @@ fn a_certificate_for_another_name_gets_the_advice_to_use_that_name() {
     };
     assert_inspects(&site, &url("127.0.0.1"), 69, "keep `sslrootcert`");
     assert_inspects(&site, &url("localhost"), 0, "in doubt");
+}
+
+/// Nothing listens at the address, so only the socket could answer.
+#[test]
+fn an_address_never_leads_to_a_socket() {
+    let (site, postgres) = (site(), with_receipts());
+    let closed = ReservedPort::new();
+    let (port, folder) = (closed.number(), tempfile::tempdir().unwrap());
+    let socket = folder.path().join(format!(".s.PGSQL.{port}"));
+    std::os::unix::fs::symlink(postgres.socket(), socket).unwrap();
+    let folder = folder.path().display();
+
+    let local = format!("PGHOST={folder}");
+    let named = format!("&host={folder}");
+    for (variables, parameters, status, text) in [
+        (&*local, "", 0, "in doubt"),
+        (&format!("{local} PGHOSTADDR="), "", 0, "in doubt"),
+        (&local, "&hostaddr=127.0.0.1", 69, "database"),
+        (&local, "&%68ostaddr=127.0.0.1", 69, "database"),
+        (&format!("{local} PGHOSTADDR=127.0.0.1"), "", 69, "database"),
+        (&format!("{local} PGHOSTADDR=db"), "", 64, "PGHOSTADDR"),
+        (&local, "&hostaddr=db", 64, "IP address"),
+        ("PGHOSTADDR=127.0.0.1", &named, 64, "PGHOSTADDR"),
+    ] {
+        let url = format!("postgres:///postgres?user=tests&port={port}{parameters}");
+        let command = format!("{variables} lockctl --database '{url}' inspect k");
+        let output = format!("{:?}", site.assert(&command, status));
+        assert!(output.contains(text), "{command}: {output}");
+    }
+}
+
+#[test]
+fn the_certificate_must_name_the_host_or_else_the_address() {
+    let (site, mut postgres, authority) = (site(), with_receipts(), Authority::new("ours"));
+    let root = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&root, authority.pem()).unwrap();
+    let root = root.path().display();
+
+    for (name, with_host, without_host) in [("db.invalid", 0, 69), ("127.0.0.1", 69, 0)] {
+        let port = postgres.restart_with_tls(&authority.certificate_for(&[name], Validity::Now));
+        let settings = format!(
+            "user=tests&port={}&sslmode=verify-full&sslrootcert={root}",
+            port.number()
+        );
+        for (variables, host, parameters, status) in [
+            ("", "db.invalid", "&hostaddr=127.0.0.1", with_host),
+            ("", "", "&hostaddr=127.0.0.1&host=db.invalid", with_host),
+            ("PGHOST=db.invalid", "", "&hostaddr=127.0.0.1", with_host),
+            ("PGHOSTADDR=127.0.0.1", "db.invalid", "", with_host),
+            ("", "", "&hostaddr=127.0.0.1", without_host),
+            ("", "db.invalid", "&hostaddr=127.0.0.1&host=", without_host),
+            ("PGHOSTADDR=127.0.0.1", "", "", without_host),
+        ] {
+            let url = format!("postgres://{host}/postgres?{settings}{parameters}");
+            site.assert(
+                &format!("{variables} lockctl --database '{url}' inspect k"),
+                status,
+            );
+        }
+    }
+}
+
+#[test]
+fn a_password_that_sqlx_rejects_stays_secret() {
+    let (site, mut postgres) = (site(), with_receipts());
+    postgres.add_user_with_password("shop", "hunter2🔑");
+    let url = postgres.url().replace("tests@", "shop:hunter2🔑@");
+    for (command, status) in [("inspect k", 69), ("list", 69), ("check", 1)] {
+        let output = site.assert(&format!("lockctl --database '{url}' {command}"), status);
+        let output = format!("{output:?}");
+        assert!(
+            !output.contains("hunter2") && !output.contains('🔑'),
+            "{output}"
+        );
+        assert!(output.contains("change the password"), "{output}");
+    }
 }
 
 #[test]

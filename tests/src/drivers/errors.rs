@@ -208,3 +208,26 @@ pub async fn a_locked_row_costs_no_connection<D: Driver>() {
     assert_eq!(postgres.query(sessions), before);
     assert_no_warning(&postgres);
 }
+
+/// Checks the error of a driver that is built on sqlx 0.9, which cannot log in with every password that PostgreSQL
+/// accepts.
+pub async fn a_password_that_saslprep_rejects_stays_secret<D: Driver>() {
+    let (mut postgres, _) = start::<D>(1).await;
+    postgres.add_user_with_password("shop", "hunter2🔑");
+    let url = postgres.url().replace("tests@", "shop:hunter2🔑@");
+    let pool = D::pool(&url, 1).await;
+
+    let at_startup = create_table(&pool).await.expect_err("it cannot log in");
+    let in_a_call = insert_then::<D>(lock("k"), &pool, "SELECT 1").await;
+    let in_a_call = in_a_call.expect_err("it cannot log in");
+    for error in [
+        format!("{at_startup} {at_startup:?}"),
+        format!("{in_a_call} {in_a_call:?}"),
+    ] {
+        assert!(
+            !error.contains("hunter2") && !error.contains('🔑'),
+            "{error}"
+        );
+        assert!(error.contains("change the password"), "{error}");
+    }
+}

@@ -94,6 +94,19 @@ impl Postgres {
         self.wait_until_ready();
     }
 
+    /// Creates a superuser who must give this password, and restarts the server.
+    pub fn add_user_with_password(&mut self, user: &str, password: &str) {
+        self.query(&format!(
+            "SET password_encryption = 'scram-sha-256'; CREATE USER {user} SUPERUSER PASSWORD '{password}'"
+        ));
+        let file = self.directory.path().join("data/pg_hba.conf");
+        let rules = read_to_string(&file).expect("initdb has written it");
+        std::fs::write(file, format!("local all {user} scram-sha-256\n{rules}"))
+            .expect("the temporary directory is writable");
+        self.stop();
+        self.start_again();
+    }
+
     /// Everything that the server has logged.
     pub fn log(&self) -> String {
         log(self.directory.path())

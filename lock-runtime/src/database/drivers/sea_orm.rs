@@ -10,7 +10,7 @@ use sea_orm_2::{
 };
 use sqlx_core_09::rt::{spawn, timeout};
 
-use super::ROLLBACK_TIMEOUT;
+use super::{ROLLBACK_TIMEOUT, client_error};
 use crate::database::limits::{pool_timeout_error, wait_with_requeue};
 use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
 
@@ -156,5 +156,5 @@ fn convert(error: &DbErr) -> DatabaseError {
     {
         return DatabaseError::new(refusal.code().as_deref(), refusal.message());
     }
-    DatabaseError::new(None, error.to_string())
+    client_error(error.to_string())
 }

@@ -32,6 +32,11 @@ async fn the_advice_for_a_pooler_is_not_that_for_sqlx() {
 }
 
 #[tokio::test]
+async fn a_password_that_sea_orm_rejects_stays_secret() {
+    lock_tests::drivers::errors::a_password_that_saslprep_rejects_stays_secret::<SeaOrm>().await;
+}
+
+#[tokio::test]
 async fn diesel_sees_the_end_of_each_transaction() {
     let (postgres, events) = (Postgres::start(), Arc::new(Mutex::new(Vec::new())));
     let pool = Deadpool::pool(&postgres.url(), 1).await;
