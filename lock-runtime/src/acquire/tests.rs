@@ -1,5 +1,6 @@
 //! The work for a call grows in proportion to its number of keys.
 
+use std::assert_matches;
 use std::pin::pin;
 
 use futures_util::poll;
@@ -60,6 +61,6 @@ async fn a_call_inside_another_takes_linear_steps() {
 async fn a_call_with_more_keys_than_a_manager_can_hold_is_invalid() {
     let call = LockManager::in_memory().lock_all(keys("k", MAX_LOCKS + 1));
     let error = call.acquire().await.expect_err("too many");
-    assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidCall { .. });
     assert!(error.to_string().contains("at most 500000"), "{error}");
 }

@@ -94,6 +94,7 @@ async fn wait_before_retry(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use futures_util::FutureExt;
@@ -141,10 +142,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_shutdown_during_an_attempt_ends_the_loop() {
-        assert!(matches!(
+        assert_matches!(
             wait(|locks| locks.inner.quorum.stop()).await,
             Err(NotAcquired::Error(LockError::ShuttingDown { .. }))
-        ));
+        );
     }
 
     #[tokio::test]

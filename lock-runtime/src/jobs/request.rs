@@ -39,7 +39,7 @@ impl LockRequest {
     ///         .run(|_| async { println!("reported") })
     /// };
     /// assert!(report().await.is_ok());
-    /// assert!(matches!(report().await, Err(LockError::AlreadyDone { .. })));
+    /// std::assert_matches!(report().await, Err(LockError::AlreadyDone { .. }));
     /// # }
     /// ```
     #[doc(alias("interval", "periodic"))]

@@ -1,5 +1,6 @@
 //! `list`, in the library and in the program.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use lock_runtime::admin::Listing;
@@ -54,10 +55,7 @@ async fn assert_lists(locks: &LockManager) {
 async fn nodes_in_memory_are_listed() {
     let locks = LockManager::in_memory();
     assert_lists(&locks).await;
-    assert!(matches!(
-        locks.list("", 1).await,
-        Err(LockError::InvalidKey { .. })
-    ));
+    assert_matches!(locks.list("", 1).await, Err(LockError::InvalidKey { .. }));
 }
 
 #[tokio::test]

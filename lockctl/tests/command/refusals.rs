@@ -1,5 +1,7 @@
 //! Settings that would silently skip or repeat a job are refused, and `check` says what to set.
 
+use std::assert_matches;
+
 use lock_tests::{Fleet, RedisServer, SentinelDeployment};
 
 use crate::site::{Site, assert_status, shell};
@@ -134,10 +136,7 @@ async fn check_reports_a_replica_that_evicts() {
     replica.set_config("maxmemory", "64mb");
     replica.set_config("maxmemory-policy", "allkeys-lru");
     let found = check("lockctl check --json");
-    assert!(
-        matches!(&*found, [fix] if fix.ends_with("LOCK_ACCEPT=eviction\"")),
-        "{found:?}"
-    );
+    assert_matches!(&*found, [fix] if fix.ends_with("LOCK_ACCEPT=eviction\""));
     assert_eq!(check("LOCK_ACCEPT=eviction lockctl check --json"), [""; 0]);
 
     replica.pause();
@@ -152,10 +151,7 @@ fn check_reports_an_unreadable_policy_until_it_is_accepted() {
     let url = format!("redis://app:pw@{}", server.name());
 
     let report = assert_status(shell(&url, "lockctl check --json"), 1).0;
-    assert!(
-        matches!(&*fixes(&report), [fix] if fix.contains("permit +info")),
-        "{report}"
-    );
+    assert_matches!(&*fixes(&report), [fix] if fix.contains("permit +info"), "{report}");
     assert_status(shell(&url, "$RUN -- true"), 69);
     assert_status(
         shell(

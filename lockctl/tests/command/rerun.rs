@@ -1,5 +1,7 @@
 //! `rerun --now`.
 
+use std::assert_matches;
+
 use crate::site::Site;
 
 #[tokio::test]
@@ -83,9 +85,6 @@ fn each_command_of_the_runbook_works_without_a_prefix() {
             .shell(&format!("LOCK_PREFIX= LOCK_ACCEPT=no-prefix {command}"))
             .output()
             .unwrap();
-        assert!(
-            matches!(output.status.code(), Some(0..=2)),
-            "{command}: {output:?}"
-        );
+        assert_matches!(output.status.code(), Some(0..=2), "{command}: {output:?}");
     }
 }

@@ -5,6 +5,8 @@ use lock_tests::Fleet;
 use std::time::Duration;
 
 mod results {
+    use std::assert_matches;
+
     use super::*;
 
     const TTL: Duration = Duration::from_mins(1);
@@ -143,7 +145,7 @@ mod results {
         let error = unconfigured_fallible(&mut ran)
             .await
             .expect_err("no manager");
-        assert!(matches!(error, LockError::NotConfigured { .. }), "{error}");
+        assert_matches!(error, LockError::NotConfigured { .. });
         assert!(!ran);
     }
 
@@ -165,11 +167,11 @@ mod results {
         let mut ran = false;
         for ttl in [Duration::ZERO, Duration::from_nanos(1)] {
             let error = with_ttl(&locks, ttl, &mut ran).await.expect_err("no TTL");
-            assert!(matches!(error, LockError::InvalidTtl { .. }), "{error}");
+            assert_matches!(error, LockError::InvalidTtl { .. });
         }
         for key in ["", " \t", &"x".repeat(2000)] {
             let error = with_key(&locks, key, &mut ran).await.expect_err("no key");
-            assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+            assert_matches!(error, LockError::InvalidKey { .. });
         }
         assert!(!ran);
     }
@@ -292,6 +294,7 @@ mod keys {
 
 mod options {
     use super::*;
+    use std::assert_matches;
     use tokio::time::Instant;
 
     #[distributed_lock(key = "k", ttl = "60s", wait = "2s", manager = locks)]
@@ -357,7 +360,7 @@ mod options {
         let error = sleeps_longer_than_ttl(&locks, &mut finished)
             .await
             .expect_err("lost");
-        assert!(matches!(error, LockError::Lost { .. }), "{error}");
+        assert_matches!(error, LockError::Lost { .. });
         assert!(!finished);
     }
 }

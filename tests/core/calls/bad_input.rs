@@ -9,6 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 const TTL: Duration = Duration::from_mins(1);
 
 mod keys {
+    use std::assert_matches;
+
     use super::*;
 
     const PREFIXES: [&str; 7] = ["", "shop:", "{shop}:", "{", "}", "{}", "}{"];
@@ -169,7 +171,7 @@ mod keys {
             let locks = builder.build().unwrap();
             for request in [locks.lock(key), locks.lock_all(["good", key])] {
                 let error = request.ttl(TTL).acquire().await.expect_err(key);
-                assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+                assert_matches!(error, LockError::InvalidKey { .. });
                 assert_eq!(error.key(), Some(key));
             }
         }
@@ -207,7 +209,7 @@ mod keys {
                     .acquire()
                     .await
                     .expect_err("an invalid key");
-                assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+                assert_matches!(error, LockError::InvalidKey { .. });
                 assert!(error.to_string().len() < 500, "{error}");
             }
         }

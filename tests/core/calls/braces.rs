@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager, distributed_lock, memory};
 use lock_tests::logs;
+use std::assert_matches;
 use std::time::Duration;
 
 #[distributed_lock(key = "{user}:{key}", ttl = "1m", remember = "1h", request = (), on_cancel = stop)]
@@ -39,7 +40,7 @@ async fn an_argument_does_not_reach_the_result_of_another_key() {
     let calls = async {
         pay("alice", "k1").await.unwrap();
         let error = pay("{alice", "k1}").await.unwrap_err();
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidKey { .. });
         for (user, key) in [("{alice", "k1"), ("{alice}", "k1"), ("alice", "{k1}")] {
             assert_eq!(pay(user, key).await.unwrap(), format!("receipt of {user}"));
         }
@@ -123,7 +124,7 @@ async fn arguments_in_common_expressions_cannot_add_braces() {
                 Ok(())
             }
             let paid = LockManager::in_memory().scope(pay("{alice", "k1}")).await;
-            assert!(matches!(paid, Err(LockError::InvalidKey { .. })), stringify!($key));
+            assert_matches!(paid, Err(LockError::InvalidKey { .. }), stringify!($key));
         })+};
     }
     refused!(a, b: a.to_owned() + ":" + b, [a, b].join(":"), [a, ":", b].concat(), String::from(a).to_ascii_lowercase() + b);

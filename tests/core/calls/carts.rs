@@ -4,6 +4,7 @@ use axum::extract::Json;
 use axum::response::IntoResponse;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::logs;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -42,7 +43,7 @@ async fn each_item_is_locked_once_and_an_empty_collection_leaves_the_other_keys(
         assert_eq!(keys, ["seat:1", "seat:2", "wallet:7"]);
         assert_eq!(with_wallet(7, &[]).await.unwrap(), ["wallet:7"]);
         let error = only_seats(0..0).await.unwrap_err();
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidKey { .. });
         assert_eq!(held().await.unwrap(), [""; 0]);
     };
     manager().scope(calls).await;

@@ -3,6 +3,7 @@
 use axum::extract::Path;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::logs;
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -215,10 +216,7 @@ async fn a_shutdown_logs_how_many_functions_it_has_cut_off() {
 
     tokio::join!(locks.shutdown(SECOND), locks.shutdown(SECOND));
     let totals = lines("shutdown has cut off");
-    assert!(
-        matches!(&*totals, [line] if line.ends_with("count=10000")),
-        "{totals:?}"
-    );
+    assert_matches!(&*totals, [line] if line.ends_with("count=10000"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::logs;
+use std::assert_matches;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
@@ -241,7 +242,7 @@ async fn while_thirty_two_bodies_lack_a_caller_only_new_calls_of_that_handler_ar
     }
 
     let error = call(0).await.unwrap_err();
-    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    assert_matches!(error, LockError::Overloaded { .. });
     assert_eq!(error.http_status(), 503);
     let log = logs::captured();
     let line = log.lines().find(|line| line.starts_with("ERROR")).unwrap();
@@ -303,7 +304,7 @@ async fn earlier_successes_do_not_offset_a_later_stall() {
         call(id * 10).await.unwrap_err();
     }
     let error = call(1).await.unwrap().unwrap_err();
-    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    assert_matches!(error, LockError::Overloaded { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -344,7 +345,7 @@ async fn a_burst_counts_only_while_its_own_bodies_run() {
     let burst = (0..40).map(|id| call(id * 10 + 2, SECOND / 100));
     futures_util::future::join_all(burst).await;
     let error = call(1, SECOND).await.unwrap().unwrap_err();
-    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    assert_matches!(error, LockError::Overloaded { .. });
     sleep(SECOND).await;
     call(1, SECOND).await.unwrap().unwrap();
 }

@@ -2,6 +2,7 @@
 //! itself.
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -55,10 +56,7 @@ async fn a_request_with_one_key_that_is_already_held_is_an_error() {
         overlapping.acquire().await.map(drop)
     });
     let outcome = outcome.await.expect("free");
-    assert!(
-        matches!(outcome, Err(LockError::AlreadyHeld { ref key, .. }) if key.as_str() == "b"),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(LockError::AlreadyHeld { ref key, .. }) if key.as_str() == "b");
 }
 
 /// Neither call runs inside the other, so the second one can wait for the first.

@@ -1,5 +1,7 @@
 //! Each test needs its own process, because a process can install only one manager.
 
+use std::assert_matches;
+
 use lock_runtime::{LockError, LockManager, installed};
 
 #[tokio::test]
@@ -11,7 +13,7 @@ async fn without_an_installed_manager_calls_return_an_error() {
     );
 
     let error = installed().expect_err("nothing is installed");
-    assert!(matches!(error, LockError::NotConfigured { .. }), "{error}");
+    assert_matches!(error, LockError::NotConfigured { .. });
     assert!(!error.is_outage() && !error.is_busy());
     assert!(error.to_string().contains("LOCK_NODES"), "{error}");
 

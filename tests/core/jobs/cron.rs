@@ -5,6 +5,7 @@ mod dialects;
 use super::TTL;
 use super::pods::*;
 use lock_runtime::{Cron, LockError, LockManager, distributed_lock};
+use std::assert_matches;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::SystemTime;
 use tokio::time::{sleep, timeout};
@@ -141,7 +142,7 @@ async fn invalid_settings_are_refused() {
         .chain(others)
     {
         let error = job.run(|_| work()).await.expect_err("invalid");
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
     }
 }
 
@@ -221,6 +222,6 @@ async fn a_job_does_not_run_if_each_window_closes_during_its_acquisition() {
 
     let job = locks.lock("job").cron("* * * * *").run(|_| work());
     let error = job.await.unwrap_err();
-    assert!(matches!(error, LockError::NotDue { .. }), "{error}");
+    assert_matches!(error, LockError::NotDue { .. });
     assert_eq!(begun(), [] as [String; 0]);
 }

@@ -3,6 +3,7 @@
 use super::pods::*;
 use lock_runtime::{Lease, LockError, LockManager, distributed_lock, installed};
 use lock_tests::logs;
+use std::assert_matches;
 use std::sync::Arc;
 use tokio::time::sleep;
 
@@ -119,7 +120,7 @@ async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
     lock_runtime::transaction::create_table(&db).await.unwrap();
     let locks = pod();
     let error = locks.scope(rows(&db, Some(&locks))).await.unwrap_err();
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
     let count = || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM items").fetch_one(&db);
     assert_eq!(count().await.unwrap(), 0);
     pod().scope(rows(&db, None)).await.unwrap();

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{sleep, timeout};
@@ -40,10 +41,7 @@ async fn a_shutdown_hands_over_before_the_ttl_and_the_grace_time() {
             .stopped,
         0
     );
-    assert!(matches!(
-        leader.await,
-        Ok(Err(LockError::ShuttingDown { .. }))
-    ));
+    assert_matches!(leader.await, Ok(Err(LockError::ShuttingDown { .. })));
     assert!(timeout(DEADLINE, terms.recv()).await.expect("in time") > first);
 }
 
@@ -78,7 +76,7 @@ async fn a_graceful_task_ends_by_itself() {
     );
     sleep(MINUTE).await;
     assert_eq!(locks.shutdown(MINUTE).await.stopped, 0);
-    assert!(matches!(leader.await, Ok(Ok(false))));
+    assert_matches!(leader.await, Ok(Ok(false)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,10 +87,10 @@ async fn it_waits_through_an_outage_and_returns_a_mistake() {
             .await
             .is_err()
     );
-    assert!(matches!(
+    assert_matches!(
         leader.ttl(Duration::ZERO).run(|_| work()).await,
         Err(LockError::InvalidTtl { .. })
-    ));
+    );
     assert_eq!(begun(), [] as [String; 0]);
 }
 

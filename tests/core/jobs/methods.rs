@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, Term, distributed_lock};
 use lock_tests::logs;
+use std::assert_matches;
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -70,8 +71,8 @@ async fn jobs_share_an_arc_until_the_shutdown() {
     until("01 12:00").await;
     assert_eq!(billing.calls.load(Ordering::Relaxed), 2);
     locks.shutdown(MINUTE).await;
-    assert!(matches!(invoices.await, Ok(Ok(()))));
-    assert!(matches!(reminders.await, Ok(Ok(()))));
+    assert_matches!(invoices.await, Ok(Ok(())));
+    assert_matches!(reminders.await, Ok(Ok(())));
     assert_eq!(Arc::strong_count(&billing), 1);
 }
 
@@ -88,16 +89,16 @@ async fn a_method_is_a_leader() {
     let leader = pod().lead("outbox").ttl(TTL);
     let first = spawn(leader.clone().run_with(Billing::default(), Billing::fence)).await;
     let second = spawn(leader.run_with(Arc::new(Billing::default()), Billing::fence)).await;
-    assert!(matches!((first, second), (Ok(Ok(first)), Ok(Ok(second))) if first < second));
+    assert_matches!((first, second), (Ok(Ok(first)), Ok(Ok(second))) if first < second);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_method_is_restarted_on_the_same_value() {
     let leader = pod().lead("outbox").ttl(TTL).restart();
     let owned = spawn(leader.clone().run_with(Billing::default(), Billing::relay));
-    assert!(matches!(owned.await, Ok(Ok(3))));
+    assert_matches!(owned.await, Ok(Ok(3)));
     let shared = spawn(leader.run_with(Arc::new(Billing::default()), Billing::relay));
-    assert!(matches!(shared.await, Ok(Ok(3))));
+    assert_matches!(shared.await, Ok(Ok(3)));
 }
 
 #[async_trait::async_trait]
@@ -131,7 +132,7 @@ async fn a_closure_leads_with_a_method_under_async_trait() {
     let lead = async |b: &Billing, term: Term| b.lead(term).await;
     let leader = pod().lead("billing").ttl(TTL);
     let fence = spawn(leader.run_with(Billing::default(), lead)).await;
-    assert!(matches!(fence, Ok(Ok(1..))), "{fence:?}");
+    assert_matches!(fence, Ok(Ok(1..)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager, Tick};
 use lock_tests::{Fleet, logs};
+use std::assert_matches;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::sleep;
 
@@ -66,7 +67,7 @@ async fn a_tick_in_another_unit_is_an_error() {
     let locks = pod();
     tick(&locks, time("01 00:00")).await.expect("a new tick");
     let error = tick(&locks, 1_735_693_200).await.expect_err("seconds");
-    assert!(matches!(error, LockError::InvalidTick { .. }));
+    assert_matches!(error, LockError::InvalidTick { .. });
     assert!(error.to_string().contains("it is 1735693200, but the job has succeeded for 1735689600000 (2025-01-01T00:00:00Z); pass"), "{error}");
     last_run(tick(&locks, time("01 00:00") - DAY * 999).await);
     locks.clear_last_run("job").await.expect("free");
@@ -214,7 +215,7 @@ async fn a_job_is_overdue_after_one_missed_run_even_for_a_new_pod() {
         .ttl(TTL)
         .every(DAY)
         .run(|_| async { Err::<(), ()>(()) });
-    assert!(matches!(failing.await, Ok(Err(()))));
+    assert_matches!(failing.await, Ok(Err(())));
     assert_overdue("frequent", "01 01:00");
     every(&locks, DAY).await.expect("a new period");
     assert_overdue("frequent", "02 06:00");

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager, LockRequest, Once, distributed_lock};
 use lock_tests::logs;
+use std::assert_matches;
 use std::time::Duration;
 use tokio::spawn;
 use tokio::time::{Instant, sleep, timeout};
@@ -167,10 +168,7 @@ async fn repeat_logs_the_cause_and_makes_another_attempt() {
     until("01 02:00").await;
     assert_eq!(begun(), ["01 00:20"]);
     let failures = logged("job failed");
-    assert!(
-        matches!(&failures[..], [line] if line.contains("with_tick")),
-        "{failures:?}"
-    );
+    assert_matches!(&failures[..], [line] if line.contains("with_tick"), "{failures:?}");
     assert_eq!(logged("job missed"), [] as [String; 0]);
 }
 
@@ -220,7 +218,7 @@ async fn a_second_call_in_the_same_run_makes_up_for_a_busy_one() {
     let holder = locks.lock("inner").ttl(TTL).acquire().await.unwrap();
     let body = async {
         let busy = job(&locks, "inner").run(|_| work()).await;
-        assert!(matches!(busy, Err(LockError::Busy { .. })));
+        assert_matches!(busy, Err(LockError::Busy { .. }));
         drop(holder);
         job(&locks, "inner").run(|_| work()).await
     };

@@ -7,6 +7,7 @@ use lock_tests::{
     Cluster, DEADLINE, Disk, Fleet, RedisServer, SentinelDeployment, WallClock, eventually,
     eventually_async, ready,
 };
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -168,7 +169,7 @@ async fn a_time_in_the_future_is_no_tick() {
     let locks = fleet.patient_manager().await;
     let now = SystemTime::now();
     let error = run(&locks, now + HOUR).await.expect_err("the future");
-    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidTick { .. });
     let reason = "later than the clocks of the lock nodes";
     assert!(error.to_string().contains(reason), "{error}");
     // A clock may be a little ahead.
@@ -233,7 +234,7 @@ async fn a_tick_in_the_future_is_refused_at_once_even_with_wait() {
     let tick = SystemTime::now() + HOUR;
     let job = locks.lock("job").ttl(TTL).wait_forever().tick(tick);
     let error = job.run(|_| async {}).await.expect_err("the future");
-    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidTick { .. });
     run(&locks, SystemTime::now()).await.expect("a new tick");
 }
 
@@ -249,7 +250,7 @@ async fn one_slow_clock_and_one_node_that_is_down_are_an_outage() {
     assert!(error.is_outage(), "{error}");
     assert!(error.to_string().contains("its clock is"), "{error}");
     let error = run(&locks, SystemTime::now() + HOUR).await.unwrap_err();
-    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidTick { .. });
 }
 
 /// A node was away during the run. A later caller gives it the record.

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager, LockRequest, Once, Repeat, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, eventually, logs, stays};
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 use tokio::{spawn, time::sleep};
 
@@ -166,14 +167,14 @@ async fn a_clock_that_is_ahead_of_the_nodes_does_not_end_it() {
 async fn invalid_settings_end_it() {
     #[distributed_lock(key = "job", ttl = "30s", every = Duration::ZERO, max_hold = "30d", name = "job")]
     async fn hides_its_error() {}
-    assert!(matches!(
+    assert_matches!(
         pod().repeat(hides_its_error).await,
         Err(LockError::InvalidTtl { .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         repeat(&pod(), |lock| lock.tick(1)).await,
         Err(LockError::InvalidCall { .. })
-    ));
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -209,7 +210,7 @@ async fn it_reads_the_last_run_and_then_only_asks_for_requests_while_no_job_is_d
     .await;
     // The lock, the four keys next to it, and the requests for runs.
     let sent = server.command_stats();
-    assert!(matches!(sent.get("pttl"), Some(5..=6)), "{sent:?}");
+    assert_matches!(sent.get("pttl"), Some(5..=6), "{sent:?}");
     server.reset_command_stats();
     stays(SECOND / 2, "no key of the job is read or written", || {
         let sent = server.command_stats();

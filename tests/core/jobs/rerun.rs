@@ -3,6 +3,7 @@
 use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager};
+use std::assert_matches;
 use tokio::spawn;
 
 fn nightly(locks: &LockManager) {
@@ -159,10 +160,10 @@ async fn requests_are_bounded_and_only_for_cron() {
             .locks
             .is_empty()
     );
-    assert!(matches!(
+    assert_matches!(
         locks.request_run("job").await,
         Err(LockError::Overloaded { .. })
-    ));
+    );
     locks
         .lock("job")
         .ttl(TTL)
@@ -170,10 +171,10 @@ async fn requests_are_bounded_and_only_for_cron() {
         .run(|_| work())
         .await
         .unwrap();
-    assert!(matches!(
+    assert_matches!(
         locks.request_run("job").await,
         Err(LockError::InvalidCall { .. })
-    ));
+    );
     assert!(
         LockManager::unavailable()
             .request_run("job")

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager, RestartingLead, Term};
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
+use std::assert_matches;
 use std::future::{Ready, pending, ready};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -106,7 +107,7 @@ async fn the_pause_grows_to_a_limit_and_is_short_again_after_a_long_term() {
             Err("no database")
         }
     });
-    assert!(matches!(run.await, Ok(7)));
+    assert_matches!(run.await, Ok(7));
     assert_eq!(pauses, [0, 5, 10, 20, 40, 50, 50, 5, 10]);
 }
 
@@ -119,7 +120,7 @@ async fn the_lock_is_free_in_a_pause_and_a_shutdown_ends_the_pause() {
     drop(lease.expect("the lock is free"));
     let began = Instant::now();
     locks.shutdown(MINUTE).await;
-    assert!(matches!(run.await, Ok(Err(LockError::ShuttingDown { .. }))));
+    assert_matches!(run.await, Ok(Err(LockError::ShuttingDown { .. })));
     assert!(began.elapsed() < SECOND);
 }
 
@@ -166,7 +167,7 @@ async fn a_graceful_task_that_fails_in_a_shutdown_is_logged_and_not_restarted() 
     sleep(MINUTE).await;
     locks.shutdown(MINUTE).await;
     assert_eq!(logged("cannot flush").len(), 1);
-    assert!(matches!(run.await, Ok(Err(LockError::ShuttingDown { .. }))));
+    assert_matches!(run.await, Ok(Err(LockError::ShuttingDown { .. })));
     assert_eq!(begun().len(), 1);
 }
 
@@ -174,7 +175,7 @@ async fn a_graceful_task_that_fails_in_a_shutdown_is_logged_and_not_restarted() 
 async fn invalid_settings_are_not_retried() {
     let leader = pod().lead("outbox").ttl(Duration::ZERO);
     let run = leader.restart().run(|_| work());
-    assert!(matches!(run.await, Err(LockError::InvalidTtl { .. })));
+    assert_matches!(run.await, Err(LockError::InvalidTtl { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -183,7 +184,7 @@ async fn without_restart_the_end_of_a_task_is_logged_except_in_a_shutdown() {
     let locks = pod();
     let leader = locks.lead("outbox").ttl(TTL);
     let failed = leader.clone().run(|_| ready(Err::<(), _>(1))).await;
-    assert!(matches!(failed, Ok(Err(1))));
+    assert_matches!(failed, Ok(Err(1)));
     let panics = leader
         .clone()
         .run(|_| -> Ready<()> { panic!("by the test") });
@@ -192,12 +193,9 @@ async fn without_restart_the_end_of_a_task_is_logged_except_in_a_shutdown() {
     let graceful = spawn(graceful.run(|term| async move { term.shutting_down().await }));
     sleep(MINUTE).await;
     locks.shutdown(MINUTE).await;
-    assert!(matches!(graceful.await, Ok(Ok(()))));
+    assert_matches!(graceful.await, Ok(Ok(())));
     let lines = logged(ENDED);
-    assert!(
-        matches!(&lines[..], [one, two] if one.contains("returned") && two.contains("panicked")),
-        "{lines:?}"
-    );
+    assert_matches!(&lines[..], [one, two] if one.contains("returned") && two.contains("panicked"), "{lines:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use super::TTL;
 use super::pods::*;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, stays};
+use std::assert_matches;
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -64,7 +65,7 @@ fn repeat_fails_on_a_runtime_without_a_timer() {
     let repeat = locks.repeat(move || job.clone().run(|_| async {}));
 
     let error = runtime.unwrap().block_on(repeat.into_future()).unwrap_err();
-    assert!(matches!(error, LockError::NotConfigured { .. }), "{error}");
+    assert_matches!(error, LockError::NotConfigured { .. });
     assert!(error.to_string().contains("no timer"), "{error}");
 }
 

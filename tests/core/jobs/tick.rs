@@ -2,6 +2,7 @@
 
 use super::TTL;
 use lock_runtime::{LockError, LockManager, Tick, distributed_lock};
+use std::assert_matches;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
@@ -42,7 +43,7 @@ async fn times_and_numbers_are_ticks() {
     run(&locks, u64::MAX).await.expect("the largest tick");
     for tick in [Tick::from(-1), (UNIX_EPOCH - HOUR).into()] {
         let error = run(&locks, tick).await.expect_err("an invalid tick");
-        assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidTick { .. });
     }
 }
 
@@ -130,7 +131,7 @@ async fn contradicting_options_are_refused() {
     ];
     for request in requests {
         let error = request.run(|_| async {}).await.expect_err("invalid");
-        assert!(matches!(error, LockError::InvalidTtl { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidTtl { .. });
     }
 }
 

@@ -1,6 +1,7 @@
 //! A call without `ttl`.
 
 use lock_runtime::{Lease, LockError, LockManager, distributed_lock, memory};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,7 +67,7 @@ async fn there_is_none_if_it_would_decide_when_the_lock_ends() {
         (locks.lock("k").ttl(Duration::ZERO), "it is zero"),
     ] {
         let error = request.acquire().await.unwrap_err();
-        assert!(matches!(error, LockError::InvalidTtl { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidTtl { .. });
         assert!(error.to_string().contains(text), "{error}");
     }
 }

@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet, eventually};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::time::{Instant, advance};
 
@@ -114,10 +115,7 @@ async fn hold_at_least_may_exceed_ttl_but_not_max_ttl() {
 
     for hold in [Duration::from_secs(61), Duration::MAX] {
         let rejected = request(hold).run(|_| async {}).await;
-        assert!(
-            matches!(rejected, Err(LockError::InvalidTtl { .. })),
-            "{rejected:?}"
-        );
+        assert_matches!(rejected, Err(LockError::InvalidTtl { .. }));
     }
 }
 

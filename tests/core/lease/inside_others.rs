@@ -3,6 +3,7 @@
 use futures_util::future::{join_all, try_join_all};
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, eventually};
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -119,7 +120,7 @@ async fn inner_functions_go_on_in_the_grace_time_of_a_shutdown() {
         let mut shutdown = Box::pin(locks.shutdown(6 * DEADLINE));
         assert!(futures_util::poll!(&mut shutdown).is_pending());
         let refused = update(&locks, || {}).await;
-        assert!(matches!(refused, Err(LockError::ShuttingDown { .. })));
+        assert_matches!(refused, Err(LockError::ShuttingDown { .. }));
         go.send(()).unwrap();
         let (report, ended) = tokio::join!(shutdown, task);
         ended.unwrap().unwrap();

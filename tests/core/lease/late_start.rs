@@ -1,6 +1,7 @@
 //! A process stalls between getting a lock and starting its body.
 
 use lock_runtime::{LockError, LockManager, OnLost, distributed_lock};
+use std::assert_matches;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -40,7 +41,7 @@ async fn a_body_does_not_start_after_its_lock_has_expired_even_if_it_would_conti
     // The body's task has been spawned, but not polled yet.
     tokio::time::advance(2 * TTL).await;
     let error = call.await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
 }
 
 #[distributed_lock(key = "upper", wait = "1m")]

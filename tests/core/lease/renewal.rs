@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 use lock_runtime::{LockError, LockManager, OnLost, distributed_lock};
 use lock_tests::version::is_before_7;
 use lock_tests::{DEADLINE, Fleet, Mode, Proxy, eventually, eventually_async, ready};
+use std::assert_matches;
 use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc;
@@ -157,7 +158,7 @@ async fn the_function_stops_if_a_majority_is_unreachable_for_too_long() {
     });
     let error = returned.await.map(|never: ()| never);
     let error = error.expect_err("the function returned");
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(steps.load(Ordering::SeqCst) > 0);
     assert_eq!(locks.stats().lost, 1);
     set_all(majority, &Mode::Pass);
@@ -213,7 +214,7 @@ async fn a_renewal_restores_deleted_keys_but_never_an_expired_lease() {
         .extend()
         .await
         .expect_err("an expired lease came back");
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     fleet.assert_no_keys("k").await;
     assert!(lease.is_lost());
 }
@@ -239,10 +240,7 @@ async fn max_hold_stops_the_function_and_releases_the_lock() {
 async fn a_max_hold_below_the_ttl_is_rejected() {
     let locks = LockManager::in_memory();
     let rejected = locks.lock("k").ttl(TTL).max_hold(TTL / 2).acquire().await;
-    assert!(
-        matches!(rejected, Err(LockError::InvalidTtl { .. })),
-        "{rejected:?}"
-    );
+    assert_matches!(rejected, Err(LockError::InvalidTtl { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -287,7 +285,7 @@ async fn the_attribute_accepts_on_lost_and_max_hold() {
     let almost = AtomicBool::new(false);
     let error = exceeds_max_hold(&locks, &almost).await;
     let error = error.expect_err("the function returned");
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(
         almost.load(Ordering::SeqCst),
         "the function was stopped before max_hold"

@@ -4,6 +4,7 @@
 
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet, Mode, cycle, eventually, eventually_blocking, ready};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -33,8 +34,9 @@ async fn an_invalid_ttl_is_rejected_without_a_request() {
         let result = request
             .run(|_| async { started.store(true, Ordering::SeqCst) })
             .await;
-        assert!(
-            matches!(result, Err(LockError::InvalidTtl { .. })),
+        assert_matches!(
+            result,
+            Err(LockError::InvalidTtl { .. }),
             "{ttl:?}: {result:?}"
         );
         assert!(!started.into_inner(), "{ttl:?}: the function has run");
@@ -191,10 +193,7 @@ async fn a_function_stops_when_its_lease_expires() {
     });
     let error = returned.await.map(|never: ()| never);
     let error = error.expect_err("the function returned");
-    assert!(
-        matches!(&error, LockError::Lost { key, .. } if key.as_str() == "k"),
-        "{error}"
-    );
+    assert_matches!(&error, LockError::Lost { key, .. } if key.as_str() == "k");
     // The library subtracts 2 ms and 1% from the TTL, because clocks drift.
     let held = started.elapsed();
     assert!(
@@ -215,7 +214,7 @@ async fn a_function_does_not_continue_after_a_jump_past_its_expiry() {
         tokio::time::advance(Duration::from_secs(2)).await;
         continued.store(true, Ordering::SeqCst);
     });
-    assert!(matches!(returned.await, Err(LockError::Lost { .. })));
+    assert_matches!(returned.await, Err(LockError::Lost { .. }));
     assert!(
         !continued.load(Ordering::SeqCst),
         "the function continued without its lock"
@@ -241,7 +240,7 @@ async fn a_function_does_not_continue_after_its_thread_slept_past_its_expiry() {
         continued.store(true, Ordering::SeqCst);
     });
     let error = returned.await.expect_err("the function returned");
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(
         !continued.load(Ordering::SeqCst),
         "the function continued without its lock"

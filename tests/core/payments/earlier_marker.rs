@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, servers::gateway::Gateway};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 #[derive(Clone, Copy)]
@@ -31,14 +32,14 @@ async fn an_early_return_keeps_the_marker_and_a_lookup_replaces_it() {
 
         for _ in 0..2 {
             let error = call(1, Body::ReturnsEarly).await.unwrap_err().downcast();
-            assert!(matches!(error, Ok(LockError::InDoubt { .. })), "{error:?}");
+            assert_matches!(error, Ok(LockError::InDoubt { .. }));
         }
         let builder = locks.lock("earlier:1").wait(DEADLINE).remember(DEADLINE);
         let error = builder
             .run(|_| async { Ok::<_, ()>(()) })
             .await
             .unwrap_err();
-        assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+        assert_matches!(error, LockError::InDoubt { .. });
 
         assert_eq!(call(1, Body::LooksUpTheCharge).await.unwrap(), "charged");
         assert_eq!(call(1, Body::ReturnsEarly).await.unwrap(), "charged");

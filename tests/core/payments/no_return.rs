@@ -3,6 +3,7 @@
 use super::{HOUR, TTL};
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, eventually, eventually_async, logs};
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -32,10 +33,7 @@ async fn after_an_error_the_key_is_in_doubt_until_it_is_cleared() {
             .unwrap_err()
             .downcast::<LockError>()
             .unwrap();
-        assert!(
-            matches!(error, LockError::InDoubt { age, .. } if age < HOUR / 2),
-            "{error}"
-        );
+        assert_matches!(error, LockError::InDoubt { age, .. } if age < HOUR / 2);
         assert_eq!(error.http_status(), 500);
     }
     assert_eq!(charges.load(SeqCst), 1);
@@ -147,7 +145,7 @@ async fn a_lost_lock_does_not_stop_a_body_after_that_point() {
         Ok::<_, LockError>(lease.is_lost())
     });
     let outer = locks.lock("outer").ttl(TTL).max_hold(TTL).run(|_| paid);
-    assert!(matches!(outer.await, Err(LockError::Lost { .. })));
+    assert_matches!(outer.await, Err(LockError::Lost { .. }));
     tokio::time::sleep(2 * TTL).await;
     let retry = locks
         .lock("k")
@@ -170,7 +168,7 @@ async fn it_needs_remember_and_a_body_that_finishes() {
         .unwrap()
         .unwrap_err();
     for error in [plain, stops] {
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
     }
 }
 
@@ -184,6 +182,6 @@ async fn a_lease_that_outlives_its_call_cannot_withdraw_the_marker() {
     let lease = call.await.unwrap().unwrap_err();
 
     let error = lease.nothing_happened().await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(locks.inspect("k").await.unwrap().doubt.is_some());
 }

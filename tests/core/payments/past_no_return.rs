@@ -1,6 +1,7 @@
 //! Which locks stop a body after its point of no return.
 
 use lock_runtime::{Lease, LockError, LockManager, distributed_lock};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -49,7 +50,7 @@ async fn another_enclosing_body_stops_and_the_payment_ends() {
     let outer = locks.lock("outer").ttl(CHARGE / 2).extend(false);
     let outer = outer.run(|_| plain_above(Arc::clone(&is_booked)));
     let error = locks.scope(outer).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     locks.shutdown(CHARGE).await;
     assert!(is_booked.load(SeqCst));
 }
@@ -82,5 +83,5 @@ async fn a_lock_behind_another_macro_stops_the_function_after_its_point() {
     }
 
     let error = LockManager::in_memory().scope(pay()).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
 }

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use futures_util::future::join_all;
 use lock_runtime::{LockError, LockManager, LockRequest, OnLost, Remember, distributed_lock};
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -135,7 +136,7 @@ async fn a_result_that_cannot_be_read_is_an_error_and_no_second_run() {
         ("type", "does not fit `u8`"),
     ] {
         let error = run!(shop.lock(key), 0_u8).unwrap_err();
-        assert!(matches!(error, LockError::Unreadable { .. }), "{error}");
+        assert_matches!(error, LockError::Unreadable { .. });
         assert!(
             error.to_string().contains(cause) && !error.to_string().contains("secret"),
             "{error}"
@@ -148,7 +149,7 @@ async fn a_result_without_a_value_still_rejects_another_request() {
     let shop = Shop::new();
     run!(shop.lock("k").request(&1), f64::NAN).unwrap();
     let error = run!(shop.lock("k").request(&2), 0.0).unwrap_err();
-    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    assert_matches!(error, LockError::Conflict { .. });
 }
 
 #[tokio::test]
@@ -283,9 +284,6 @@ async fn invalid_options_are_refused() {
         shop.lock("k").hold_at_least(SECOND),
         shop.lock("k").request(&unserializable),
     ] {
-        assert!(matches!(
-            run!(request, ()),
-            Err(LockError::InvalidCall { .. })
-        ));
+        assert_matches!(run!(request, ()), Err(LockError::InvalidCall { .. }));
     }
 }

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{Cluster, DEADLINE, Fleet, RedisServer, eventually, logs};
+use std::assert_matches;
 
 const RESULT: &str = "{k}:lock-result";
 
@@ -185,7 +186,7 @@ async fn an_unknown_format_is_an_error_until_it_is_cleared() {
         server.flush();
         let _: redis::Value = server.command(command);
         let error = pay(&locks, "k", "x").await.unwrap_err();
-        assert!(matches!(error, LockError::Unreadable { .. }));
+        assert_matches!(error, LockError::Unreadable { .. });
         for part in ["probably been done", "deploy that version again", "books"] {
             assert!(error.to_string().contains(part), "{error}");
         }

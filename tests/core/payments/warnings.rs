@@ -6,6 +6,7 @@ use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::logs;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read, Seek};
@@ -270,5 +271,5 @@ async fn a_result_whose_serialization_panics_still_counts_as_a_success() {
     assert_eq!(logged("its serialization panicked").len(), 1);
 
     let retry = locks.scope(pay()).await.unwrap_err();
-    assert!(matches!(retry, LockError::Unreadable { .. }), "{retry}");
+    assert_matches!(retry, LockError::Unreadable { .. });
 }

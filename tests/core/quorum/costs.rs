@@ -3,6 +3,7 @@
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::allocator::{Counted, allocations, live_bytes};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually};
+use std::assert_matches;
 use std::time::Duration;
 
 #[global_allocator]
@@ -57,13 +58,13 @@ async fn after_a_busy_call_the_next_ones_send_all_commands_at_once() {
         assert_eq!(calls(server, "pttl"), 1);
     }
     server.command::<()>(&["PERSIST", "k"]);
-    assert!(matches!(
+    assert_matches!(
         busy(false).await,
         LockError::Busy {
             never_expires: true,
             ..
         }
-    ));
+    );
 
     server.reset_command_stats();
     fleet.proxies()[0].set(Mode::Delay {
@@ -126,10 +127,7 @@ async fn scripts_of_a_late_node(has_record: bool) -> u64 {
     late.pause();
     let skipped = job().await;
     late.resume();
-    assert!(
-        matches!(skipped, Err(LockError::AlreadyDone { .. })),
-        "{skipped:?}"
-    );
+    assert_matches!(skipped, Err(LockError::AlreadyDone { .. }));
     assert_eq!(locks.shutdown(DEADLINE).await.left, 0);
     assert_eq!(fleet.nodes_with("job"), 0);
     calls(late, "evalsha") + calls(late, "eval")

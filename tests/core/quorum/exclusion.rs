@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{Fleet, Recorder, ready};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -169,7 +170,7 @@ async fn several_keys_are_acquired_together_or_not_at_all() {
             .ttl(TTL)
     };
     let error = both().acquire().await.expect_err("one is held");
-    assert!(matches!(&error, LockError::Busy { key, .. } if key.as_str() == "account:2"));
+    assert_matches!(&error, LockError::Busy { key, .. } if key.as_str() == "account:2");
     fleet.assert_no_keys("account:1").await;
 
     one.release().await.expect("released");
@@ -195,10 +196,7 @@ async fn the_error_reports_a_key_that_never_expires() {
     }
     let request = || locks.lock("k").ttl(TTL);
     let error = request().acquire().await.expect_err("blocked");
-    assert!(
-        matches!(&error, LockError::Busy { never_expires, .. } if *never_expires),
-        "{error:?}"
-    );
+    assert_matches!(&error, LockError::Busy { never_expires, .. } if *never_expires);
     assert!(error.to_string().contains("no TTL"), "{error}");
 
     for server in fleet.servers() {
@@ -206,9 +204,6 @@ async fn the_error_reports_a_key_that_never_expires() {
     }
     let held = request().acquire().await.expect("free");
     let error = request().acquire().await.expect_err("held");
-    assert!(
-        matches!(&error, LockError::Busy { never_expires, .. } if !never_expires),
-        "{error:?}"
-    );
+    assert_matches!(&error, LockError::Busy { never_expires, .. } if !never_expires);
     held.release().await.expect("released");
 }

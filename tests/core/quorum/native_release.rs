@@ -3,6 +3,7 @@
 use lock_runtime::{Lease, LockManager, ReleaseError};
 use lock_tests::version::native_release;
 use lock_tests::{Fleet, RedisServer};
+use std::assert_matches;
 use std::time::Duration;
 
 const MARK: &str = "{k}:lock-waits";
@@ -48,10 +49,7 @@ async fn the_lock_of_another_client_stays() {
     let lease = acquire(&locks).await;
     super::occupy(fleet.servers(), "k");
     let released = lease.release().await;
-    assert!(
-        matches!(released, Err(ReleaseError::NotOwner { .. })),
-        "{released:?}"
-    );
+    assert_matches!(released, Err(ReleaseError::NotOwner { .. }));
     assert_eq!(fleet.values("k"), [Some(super::OTHER_CLIENT.to_owned())]);
 }
 

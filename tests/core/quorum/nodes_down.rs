@@ -6,6 +6,7 @@ use lock_tests::{
     DEADLINE, Disk, Fleet, Mode, Proxy, RedisServer, cycle, eventually, eventually_async,
     patient_builder, ready,
 };
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -133,7 +134,7 @@ async fn an_outage_is_reported_after_the_node_timeout() {
     let error = locks.lock("k").ttl(TTL).acquire().await;
     let error = error.expect_err("a majority does not answer");
     let elapsed = started.elapsed();
-    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    assert_matches!(error, LockError::NoQuorum { .. });
     assert!(
         elapsed + Duration::from_millis(10) >= NODE_TIMEOUT,
         "{elapsed:?}"

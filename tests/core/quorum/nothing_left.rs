@@ -5,6 +5,7 @@ use lock_tests::version::{acquire_command, is_before_7};
 use lock_tests::{
     DEADLINE, Fleet, Mode, Proxy, RedisServer, cycle, dropped_after, eventually, eventually_async,
 };
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -421,7 +422,7 @@ async fn after_an_acquire_of_a_busy_lock() {
     let before = fleet.values("k");
     for _ in 0..20 {
         let error = request(&theirs).acquire().await.expect_err("held");
-        assert!(matches!(error, LockError::Busy { .. }), "{error}");
+        assert_matches!(error, LockError::Busy { .. });
     }
     assert_eq!(fleet.values("k"), before, "the holder's token has changed");
     lease.release().await.expect("released");

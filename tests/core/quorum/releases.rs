@@ -3,6 +3,7 @@
 use super::OTHER_CLIENT;
 use lock_runtime::{LockManager, LockRequest};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,10 +24,7 @@ async fn an_expired_holder_does_not_release_the_lock_of_the_next_one() {
     let next = next.expect("the first lease has expired");
     assert!(expired.is_lost());
     let error = expired.release().await.expect_err("expired");
-    assert!(
-        matches!(error, lock_runtime::ReleaseError::Expired { .. }),
-        "{error}"
-    );
+    assert_matches!(error, lock_runtime::ReleaseError::Expired { .. });
     assert!(fleet.nodes_with("k") >= 3, "the next lock was released");
     assert_eq!(ours.stats().releases_unconfirmed, 1);
     next.release().await.expect("released");
@@ -47,10 +45,7 @@ async fn a_release_fails_if_the_lock_was_overwritten_or_no_node_answers() {
         let _: String = server.command(&["SET", "k", OTHER_CLIENT]);
     }
     let error = lease.release().await.expect_err("overwritten");
-    assert!(
-        matches!(error, lock_runtime::ReleaseError::NotOwner { .. }),
-        "{error}"
-    );
+    assert_matches!(error, lock_runtime::ReleaseError::NotOwner { .. });
     for server in fleet.servers() {
         assert_eq!(server.get("k").as_deref(), Some(OTHER_CLIENT));
         server.flush();
@@ -61,10 +56,7 @@ async fn a_release_fails_if_the_lock_was_overwritten_or_no_node_answers() {
         proxy.set(Mode::HoldAnswers);
     }
     let error = lease.release().await.expect_err("no node answers");
-    assert!(
-        matches!(error, lock_runtime::ReleaseError::Unreachable { .. }),
-        "{error}"
-    );
+    assert_matches!(error, lock_runtime::ReleaseError::Unreachable { .. });
     for proxy in fleet.proxies() {
         proxy.set(Mode::Pass);
     }

@@ -10,6 +10,7 @@ use lock_tests::version::acquire_command;
 use lock_tests::{
     DEADLINE, Disk, Fleet, Mode, Recorder, RedisServer, eventually, eventually_async, ready,
 };
+use std::assert_matches;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::oneshot;
 
@@ -288,7 +289,7 @@ async fn a_deployment_counts_as_new_only_if_all_nodes_answer() {
     assert!(!locks.ready().await, "ready without a quorum");
     let error = locks.lock("k").ttl(DEADLINE).acquire().await;
     let error = error.expect_err("no node has a vote yet");
-    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    assert_matches!(error, LockError::NoQuorum { .. });
     let nodes = fleet.proxies().iter();
     let abstentions = nodes.filter_map(|node| abstention(&error, &node.name()));
     assert!(abstentions.count() >= 2, "{error}");

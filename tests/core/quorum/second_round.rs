@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager, LockRequest};
 use lock_tests::{DEADLINE, Fleet, Mode, logs};
+use std::assert_matches;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -38,7 +39,7 @@ async fn a_request_that_arrived_before_the_reset_neither_blocks_the_call_nor_lea
         for kind in KINDS {
             reset_after(&fleet, kind);
             let result = call(kind, locks.lock(kind).ttl(DEADLINE * 2)).await;
-            assert!(matches!(result, Ok(Ok(7))), "{kind}: {result:?}");
+            assert_matches!(result, Ok(Ok(7)), "{kind}: {result:?}");
             fleet.assert_no_keys_within(DEADLINE, kind).await;
         }
         reset_after(&fleet, "second");
@@ -87,7 +88,7 @@ async fn calls_right_after_a_reset_succeed() {
         let (results, is_ready, ()) = tokio::join!(biased; calls, locks.ready(), reset);
         assert!(is_ready);
         for result in results {
-            assert!(matches!(result, Ok(Ok(7))), "{result:?}");
+            assert_matches!(result, Ok(Ok(7)));
         }
     }
 }

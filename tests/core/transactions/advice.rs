@@ -4,6 +4,7 @@ use super::*;
 use lock_runtime::distributed_lock;
 use lock_tests::logs;
 use sqlx::SqlitePool;
+use std::assert_matches;
 
 fn logged(text: &str) -> Vec<String> {
     let all = logs::captured();
@@ -87,12 +88,12 @@ async fn a_transaction_inside_a_job_gets_advice_and_one_inside_remember_a_warnin
     alone().scope(job(&db)).await.unwrap();
     let lines = logged("a transaction runs inside");
     let is_advice = |line: &str| line.starts_with("INFO") && line.contains("`tick`");
-    assert!(matches!(&*lines, [line] if is_advice(line)), "{lines:?}");
+    assert_matches!(&*lines, [line] if is_advice(line));
 
     alone().scope(request(db)).await.unwrap();
     let lines = logged("WARN message=a transaction runs inside");
     let names_request = |line: &str| line.contains("::request");
-    assert!(matches!(&*lines, [it] if names_request(it)), "{lines:?}");
+    assert_matches!(&*lines, [it] if names_request(it));
 }
 
 #[tokio::test]

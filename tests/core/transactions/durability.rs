@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_runtime::distributed_lock;
+use std::assert_matches;
 
 #[distributed_lock(key = "pay", ttl = "30s", wait = "1m", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
 async fn pay(db: PgPool) -> Result<(), Error> {
@@ -25,7 +26,7 @@ async fn a_retry_waits_for_the_standby(call: impl AsyncFn(PgPool) -> Result<(), 
             () = until(&primary, waiting, "1") => primary.crash(),
         }
         let error = lock_error(call.await);
-        assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+        assert_matches!(error, LockError::CommitUnknown { .. });
         assert!(
             error
                 .to_string()

@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_runtime::transaction::{Database, Session};
+use std::assert_matches;
 
 /// Sends the statements one by one, and ignores their errors.
 async fn call<D>(db: D, key: &str, sql: &'static str, succeeds: bool) -> Result<bool, LockError>
@@ -77,7 +78,7 @@ async fn the_mark_replaces_no_result() {
     let db = any(&postgres.url()).await;
     let other_call = "ROLLBACK; UPDATE lock_claims_v1 SET receipt = '1 result - null', receipt_ends_ms = expires_ms";
     let error = call(&db, "pay", other_call, true).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(error.to_string().contains("ended early"), "{error}");
     assert!(!call(&db, "pay", "SELECT 1", true).await.unwrap());
 }
@@ -98,7 +99,7 @@ async fn a_rollback_by_sqlite_leaves_no_doubt() {
     let expire = sqlx::query("UPDATE lock_claims_v1 SET receipt_ends_ms = 0");
     expire.execute(&db).await.unwrap();
     let error = call(&db, "pay", refused, true).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
 }
 
@@ -110,7 +111,7 @@ async fn a_marker_that_cannot_be_written_is_logged() {
     find_rows_locked(&postgres, "NEW.owner = 'none'");
 
     let error = call(&db, "pay", "COMMIT", true).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     let line = "ERROR message=transaction ended early, and a retry may repeat its work";
     assert!(lock_tests::logs::captured().contains(line));
 }

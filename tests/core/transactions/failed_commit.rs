@@ -3,6 +3,7 @@
 use super::*;
 use lock_runtime::distributed_lock;
 use lock_tests::DEADLINE;
+use std::assert_matches;
 
 #[tokio::test]
 async fn a_retry_after_a_failed_commit_does_not_pass_the_point_of_no_return() {
@@ -16,14 +17,11 @@ async fn a_retry_after_a_failed_commit_does_not_pass_the_point_of_no_return() {
     postgres.query("ALTER TABLE ledger ADD UNIQUE (account) INITIALLY DEFERRED");
     postgres.query("INSERT INTO ledger VALUES ('account')");
     let first = lock_error(locks.scope(charge(db.clone())).await);
-    assert!(
-        matches!(first, LockError::TransactionRefused { .. }),
-        "{first}"
-    );
+    assert_matches!(first, LockError::TransactionRefused { .. });
 
     postgres.query("DELETE FROM ledger");
     let retry = lock_error(locks.scope(charge(db)).await);
-    assert!(matches!(retry, LockError::InDoubt { .. }), "{retry}");
+    assert_matches!(retry, LockError::InDoubt { .. });
 }
 
 #[tokio::test]
@@ -75,7 +73,7 @@ async fn an_enclosing_lock_that_ends_in_the_bodys_last_poll_prevents_the_commit(
 
     locks.shutdown(DEADLINE).await;
     assert_eq!(rows(&postgres), "0");
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
 }
 
 #[tokio::test]
@@ -90,11 +88,11 @@ async fn an_error_and_a_result_that_cannot_be_stored_roll_back() {
     }
     let ((postgres, db), locks) = (start().await, alone());
     let call = |bytes| locks.scope(pay(db.clone(), bytes));
-    assert!(matches!(call(None).await, Err(Error::Sql(_))));
-    assert!(matches!(
+    assert_matches!(call(None).await, Err(Error::Sql(_)));
+    assert_matches!(
         lock_error(call(Some(100_000)).await),
         LockError::TransactionRefused { .. }
-    ));
+    );
     assert_eq!(rows(&postgres), "0");
     assert_eq!(call(Some(1)).await.unwrap(), "x");
     assert_eq!(rows(&postgres), "1");
@@ -115,7 +113,7 @@ async fn an_early_commit_leaves_a_marker_even_if_the_records_statement_is_reject
         let first = lock_error(alone().scope(pay(db.clone(), id)).await);
         assert!(first.to_string().contains("ended early"), "{first}");
         let retry = lock_error(alone().scope(pay(db.clone(), id)).await);
-        assert!(matches!(retry, LockError::InDoubt { .. }), "{retry}");
+        assert_matches!(retry, LockError::InDoubt { .. });
     }
     assert_eq!(rows(&postgres), "2");
 }
@@ -140,6 +138,6 @@ async fn a_failed_commit_says_whether_it_may_have_succeeded() {
 
     gate("PERFORM pg_terminate_backend(pg_backend_pid()); PERFORM pg_sleep(60)");
     let error = failure().await;
-    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+    assert_matches!(error, LockError::CommitUnknown { .. });
     assert!(error.http_status() == 500 && !error.is_outage());
 }

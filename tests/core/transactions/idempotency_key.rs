@@ -4,6 +4,7 @@ use super::support::*;
 use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::{Fleet, Mode, logs};
 use sqlx::SqlitePool;
+use std::assert_matches;
 
 #[distributed_lock(key = "pay:{id}", remember = "1h", request = id, name = "pay")]
 async fn old_pay(id: u8) -> Result<String, LockError> {
@@ -73,7 +74,7 @@ async fn conflicts_are_logged_with_a_rate_limit_and_without_the_key() {
     alone().scope(swapped(db.clone(), 0)).await.unwrap();
     for id in 1..=20 {
         let error = alone().scope(swapped(db.clone(), id)).await.unwrap_err();
-        assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+        assert_matches!(error, LockError::Conflict { .. });
     }
     let log = logs::captured();
     let is_report = |line: &&str| line.starts_with("INFO message=call rejected");

@@ -6,6 +6,7 @@ use lock_runtime::transaction::Isolation;
 use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::DEADLINE;
 use metrics_exporter_prometheus::PrometheusBuilder;
+use std::assert_matches;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -65,7 +66,7 @@ async fn a_nested_call_behind_a_locked_row_is_rolled_back_instead_of_busy() {
         lock.run(|tx, _| Box::pin(book(tx, "account", "")))
     });
     let error = nested.await.unwrap().unwrap_err();
-    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
+    assert_matches!(error, LockError::RolledBack { .. });
 }
 
 #[tokio::test]
@@ -79,7 +80,7 @@ async fn without_renewal_the_body_ends_after_its_ttl() {
         })
     });
     let error = call.await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
 }
 
 #[tokio::test]

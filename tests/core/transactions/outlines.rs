@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_tests::{Fleet, logs};
 use sqlx::postgres::PgConnectOptions;
+use std::assert_matches;
 
 const OUTLINES: &str = "SELECT string_agg(convert_from(key || ': ' || owner, 'UTF8'), ',') FROM lock_claims_v1 WHERE position('bank::pay' IN key) > 0";
 
@@ -65,7 +66,7 @@ async fn a_first_call_writes_a_row_that_never_expires_even_if_it_rolls_back() {
     );
     assert!(admin.check().await.is_safe());
     let reserved = locks.lock("lock-runtime:outline:a").acquire().await;
-    assert!(matches!(reserved, Err(LockError::InvalidKey { .. })));
+    assert_matches!(reserved, Err(LockError::InvalidKey { .. }));
 
     // The manager remembers its acceptance, so it does not write the row again.
     postgres.query("DELETE FROM lock_claims_v1 WHERE position('bank::pay' IN key) > 0");

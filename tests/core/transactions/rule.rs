@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_runtime::transaction::Isolation;
 use lock_tests::{DEADLINE, Fleet, logs};
+use std::assert_matches;
 use tokio::sync::{Barrier, oneshot};
 
 async fn pay_at(
@@ -109,7 +110,7 @@ async fn a_later_claim_of_the_key_or_of_an_enclosing_lock_rolls_back() {
                 .unwrap();
         };
         let error = lock_error(interrupted(&db, later).await);
-        assert!(matches!(error, LockError::Lost { .. }), "{error}");
+        assert_matches!(error, LockError::Lost { .. });
         assert_eq!(rows(&postgres), expected);
     }
 }
@@ -119,7 +120,7 @@ async fn a_missing_row_is_not_ours() {
     let (postgres, db) = start().await;
     let delete = async { drop(postgres.query("DELETE FROM lock_claims_v1")) };
     let error = lock_error(interrupted(&db, delete).await);
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert_eq!(rows(&postgres), "0");
 }
 
@@ -141,7 +142,7 @@ async fn the_check_waits_for_a_claim_that_has_begun() {
         claim.commit().await.unwrap();
     };
     let error = lock_error(tokio::join!(interrupted(&db, begin_claim), end_claim).0);
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert_eq!(rows(&postgres), "0");
 }
 
@@ -166,7 +167,7 @@ async fn a_leader_commits_nothing_after_the_claim_of_the_next_one() {
         slow.wait().await;
     };
     let error = lock_error(tokio::join!(lead("first", &slow), next).0);
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert_eq!(postgres.query("SELECT payment FROM ledger"), "second");
 }
 
@@ -210,10 +211,7 @@ async fn a_result_is_only_in_the_table_and_lasts_for_its_time() {
     fleet.servers()[0].flush();
     locks.scope(pay_with(&db, "1", async {})).await.unwrap();
     assert_eq!(call(500).await.unwrap(), (0, true));
-    assert!(matches!(
-        lock_error(call(900).await),
-        LockError::Conflict { .. }
-    ));
+    assert_matches!(lock_error(call(900).await), LockError::Conflict { .. });
     postgres.query("UPDATE lock_claims_v1 SET receipt_ends_ms = receipt_ends_ms - 3600000");
     assert_eq!(call(900).await.unwrap(), (2, false));
 }
@@ -304,11 +302,8 @@ async fn a_commit_ends_the_doubt_and_a_rollback_leaves_it() {
         assert_eq!(call(1, true).await.unwrap(), 0);
         assert_eq!(locks.inspect("pay:1").await.unwrap().doubt, None);
     }
-    assert!(matches!(call(2, false).await, Err(Error::Sql(_))));
-    assert!(matches!(
-        lock_error(call(2, true).await),
-        LockError::InDoubt { .. }
-    ));
+    assert_matches!(call(2, false).await, Err(Error::Sql(_)));
+    assert_matches!(lock_error(call(2, true).await), LockError::InDoubt { .. });
     assert_eq!(rows(&postgres), "1");
 }
 
@@ -332,7 +327,7 @@ async fn permits_work_around_and_inside_a_transaction() {
     assert_eq!(rows(&postgres), "2");
     let lock = locks.lock("k").ttl(TTL).permits(2).transaction(&db);
     let refused = lock.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await;
-    assert!(matches!(refused, Err(LockError::InvalidCall { .. })));
+    assert_matches!(refused, Err(LockError::InvalidCall { .. }));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use super::support::*;
 use lock_runtime::distributed_lock;
 use lock_tests::{DEADLINE, Fleet, logs};
+use std::assert_matches;
 use std::future::pending;
 use std::mem::DropGuard;
 use std::sync::Arc;
@@ -189,7 +190,7 @@ fn a_caller_that_outlives_the_runtime_gets_an_error() {
     drop(runtime);
 
     let error = futures_executor::block_on(call).unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(error.to_string().contains("runtime"), "{error}");
 }
 

@@ -3,6 +3,7 @@
 use super::*;
 use lock_runtime::{LockRequest, Once, Tick};
 use lock_tests::{DEADLINE, Fleet, Mode, WallClock, eventually, eventually_async, logs};
+use std::assert_matches;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
 
@@ -50,7 +51,7 @@ async fn a_tick_or_a_receipt_that_is_ahead_of_the_database_is_an_error() {
     let ((postgres, db), without_redis) = (start().await, LockManager::unavailable());
     let call = async |locks: &LockManager, tick: Tick| run(locks.lock("job").tick(tick), &db).await;
     let error = lock_error(call(&without_redis, (in_days(0) + HOUR * 5 / 4).into()).await);
-    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidTick { .. });
     assert!(logs::captured().contains("correct the clock"));
     assert_eq!(rows(&postgres), "0");
 
@@ -68,7 +69,7 @@ async fn a_tick_or_a_receipt_that_is_ahead_of_the_database_is_an_error() {
         .unwrap();
     let in_seconds = UNIX_EPOCH.elapsed().unwrap().as_secs();
     let error = lock_error(call(&without_redis, in_seconds.into()).await);
-    assert!(matches!(error, LockError::InvalidTick { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidTick { .. });
     call(&without_redis, u64::MAX.into()).await.unwrap();
 }
 

@@ -5,6 +5,7 @@
 use futures_util::poll;
 use lock_runtime::{Lease, LockError, LockManager, LockRequest};
 use lock_tests::{DEADLINE, Fleet, Mode, Recorder, TestNodes, eventually};
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -313,7 +314,7 @@ async fn no_handover_during_a_shutdown() {
         async move { locks.shutdown(Duration::from_secs(5)).await }
     });
     let error = next.await.expect("no panic").expect_err("shutting down");
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
     drop(first);
     let shutdown = shutdown.await.expect("no panic");
     assert_eq!((shutdown.stopped, shutdown.left), (0, 0));
@@ -332,7 +333,7 @@ async fn a_shutdown_releases_a_lock_that_was_just_handed_over() {
     let mut shutdown = pin!(locks.shutdown(Duration::from_secs(5)));
     assert!(poll!(&mut shutdown).is_pending(), "the lock is still held");
     let error = next.await.expect_err("shutting down");
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
     let shutdown = shutdown.await;
     assert_eq!((shutdown.stopped, shutdown.left), (0, 0));
     site.free(&rival, &["k"]).await;

@@ -4,6 +4,7 @@ use futures_executor as executor;
 use futures_util::FutureExt;
 use lock_runtime::{LockError, LockManager, LockRequest, OnLost, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, TestNodes, eventually_blocking};
+use std::assert_matches;
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -108,7 +109,7 @@ async fn use_all_features(locks: LockManager, key: &str) {
     // A function is stopped when its lock is lost, even if the caller's runtime has no timer.
     let not_renewed = || locks.lock(key).ttl(SHORT_TTL).wait(DEADLINE).extend(false);
     let lost = not_renewed().run(|_| std::future::pending::<()>()).await;
-    assert!(matches!(lost, Err(LockError::Lost { .. })), "{lost:?}");
+    assert_matches!(lost, Err(LockError::Lost { .. }));
     let continued = not_renewed().on_lost(OnLost::Continue);
     let body = continued.run(|lease| async move { lease.lost().await });
     body.await.expect("the body continues");
@@ -194,7 +195,7 @@ fn embedded_nodes_return_errors_on_a_runtime_without_a_timer() {
             let request = locks.lock("free").ttl(TTL);
             let outcome = request.run(|_| std::future::pending::<()>()).await;
             let error = outcome.expect_err("the lease is not renewed");
-            assert!(matches!(error, LockError::Lost { .. }), "{name}: {error}");
+            assert_matches!(error, LockError::Lost { .. }, "{name}: {error}");
             assert!(
                 !held.is_lost(),
                 "{name}: a lease of another runtime was lost"

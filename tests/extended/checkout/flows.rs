@@ -4,6 +4,7 @@ use super::gate::Fault;
 use super::shop::{Shop, assert_reply};
 use super::{CHALLENGED, DECLINED, VISA};
 use futures_util::future::join_all;
+use std::assert_matches;
 
 #[tokio::test]
 async fn several_tabs_charge_an_order_once() {
@@ -35,7 +36,7 @@ async fn two_tabs_charge_once_even_if_redis_loses_the_lock() {
         });
         assert_reply(&second, 200, "paid");
         // It gets 500 if it has noticed the loss of its lock.
-        assert!(matches!(first.0, 200 | 500), "{first:?}");
+        assert_matches!(first.0, 200 | 500, "{first:?}");
     }
     shop.audit().await;
 }

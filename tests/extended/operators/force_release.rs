@@ -6,6 +6,7 @@ use lock_runtime::{LockError, LockManager};
 use lock_tests::{
     DEADLINE, Fleet, Mode, Recorder, dropped_after, eventually, eventually_async, ready,
 };
+use std::assert_matches;
 use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -46,7 +47,7 @@ impl RunningCall {
             .expect("the call ends in time")
             .expect("the task does not panic");
         let error = result.expect_err("the lock is lost");
-        assert!(matches!(error, LockError::Lost { .. }), "{error}");
+        assert_matches!(error, LockError::Lost { .. });
         assert!(self.was_dropped.load(Ordering::SeqCst));
     }
 }
@@ -169,15 +170,9 @@ async fn keys_that_are_not_locks_do_not_change() {
             .force_release(key)
             .await
             .expect_err("the key is not a lock");
-        assert!(
-            matches!(error, LockError::InvalidKey { .. }),
-            "{key:?}: {error}"
-        );
+        assert_matches!(error, LockError::InvalidKey { .. }, "{key:?}: {error}");
         let error = locks.inspect(key).await.expect_err("the key is not a lock");
-        assert!(
-            matches!(error, LockError::InvalidKey { .. }),
-            "{key:?}: {error}"
-        );
+        assert_matches!(error, LockError::InvalidKey { .. }, "{key:?}: {error}");
     }
     assert!(fleet.servers()[0].exists("lock-runtime:votes"));
 }
@@ -402,7 +397,7 @@ async fn on_embedded_nodes_the_holder_also_loses_the_lock_at_its_next_renewal() 
         .await
         .expect("the key is valid")
         .status();
-    assert!(matches!(status, LockStatus::Forced { .. }), "{status}");
+    assert_matches!(status, LockStatus::Forced { .. });
     call.wait_until_lost().await;
     assert_eq!(started.elapsed(), TTL / 3);
     let status = operator

@@ -4,6 +4,7 @@ use super::{builder_with, embedded_nodes};
 use lock_runtime::LockManager;
 use lock_runtime::admin::{Inspection, LockStatus};
 use lock_tests::{DEADLINE, Disk, Fleet, RedisServer, eventually_async, ready};
+use std::assert_matches;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(30);
@@ -273,10 +274,7 @@ async fn embedded_nodes_show_the_owner_and_the_fence() {
         .await
         .expect("the lock is free");
     let inspection = inspect(&locks, "k").await;
-    assert!(
-        matches!(inspection.status(), LockStatus::Held { .. }),
-        "{inspection}"
-    );
+    assert_matches!(inspection.status(), LockStatus::Held { .. }, "{inspection}");
     assert!(
         inspection
             .nodes

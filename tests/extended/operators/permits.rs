@@ -3,6 +3,7 @@
 use lock_runtime::admin::{Inspection, LockStatus};
 use lock_runtime::{Lease, LockError, LockManager};
 use lock_tests::{Cluster, DEADLINE, Fleet, RedisServer, ready};
+use std::assert_matches;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_mins(1);
@@ -102,7 +103,7 @@ async fn only_the_holder_of_the_taken_permit_loses_it() {
     assert!(!leases[0].is_lost() && !leases[2].is_lost());
     for permit in [1024, 65_537] {
         let error = locks.force_release_permit("k", permit).await.unwrap_err();
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
     }
 }
 

@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, Disk, Postgres, eventually};
 use rustix::process::{Pid, Signal, kill_process};
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -118,7 +119,7 @@ pub(crate) async fn rollout(framework: &'static str) {
         let requests = [0, 0, payment % 2].map(|service| services[service].pay(name, 500));
         for answer in join_all(requests).await {
             let status = rush.check(payment, answer);
-            assert!(matches!(status, None | Some(200 | 429)), "{status:?}");
+            assert_matches!(status, None | Some(200 | 429));
         }
     });
     tokio::join!(clients, async {

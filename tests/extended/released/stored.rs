@@ -10,6 +10,7 @@ use lock_runtime::transaction::create_table;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{Fleet, Postgres, ready};
 use sqlx::PgPool;
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 const LOCK: &str = "b61c30ccbd5e50af3970072377fae3fa pod-a";
@@ -128,14 +129,14 @@ async fn a_result_is_returned_only_for_its_request() {
     let (_fleet, locks) = start_with(RESULT_KEY, RESULT, DAY_MS).await;
     assert_eq!(pay(&locks, 500, "again").await.expect("a result"), "first");
     let error = pay(&locks, 900, "again").await.expect_err("a conflict");
-    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    assert_matches!(error, LockError::Conflict { .. });
 }
 
 #[tokio::test]
 async fn a_result_without_a_value_prevents_a_second_run() {
     let (_fleet, locks) = start_with(RESULT_KEY, RESULT_WITHOUT_VALUE, DAY_MS).await;
     let error = pay(&locks, 500, "again").await.expect_err("no value");
-    assert!(matches!(error, LockError::Unreadable { .. }), "{error}");
+    assert_matches!(error, LockError::Unreadable { .. });
     assert!(error.to_string().contains("100002 bytes"), "{error}");
 }
 
@@ -155,7 +156,7 @@ async fn a_mark_puts_its_key_in_doubt() {
     }
     let (_fleet, locks) = start_with("{pay}:lock-doubt", MARK, DAY_MS).await;
     let error = locks.scope(charge()).await.expect_err("there is a mark");
-    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    assert_matches!(error, LockError::InDoubt { .. });
 }
 
 #[tokio::test]
@@ -169,7 +170,7 @@ async fn a_receipt_is_returned_only_for_its_request() {
     let locks = LockManager::in_memory();
     assert_eq!(locks.scope(book(db.clone(), 500)).await.unwrap(), "first");
     let error = locks.scope(book(db, 900)).await.unwrap_err().downcast();
-    assert!(matches!(error, Ok(LockError::Conflict { .. })), "{error:?}");
+    assert_matches!(error, Ok(LockError::Conflict { .. }));
 }
 
 #[tokio::test]
@@ -274,7 +275,7 @@ async fn a_mark_or_a_result_without_a_value_in_the_table_prevents_a_charge() {
     let locks = LockManager::in_memory();
     let (_postgres, db) = database_with("pay", MARK_RECEIPT).await;
     let error = locks.scope(charge(db, 500)).await.unwrap_err();
-    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    assert_matches!(error, LockError::InDoubt { .. });
     let (_postgres, db) = database_with("pay", RECEIPT_WITHOUT_VALUE).await;
     let error = locks.scope(charge(db, 500)).await.unwrap_err();
     assert!(error.to_string().contains("100002 bytes"), "{error}");

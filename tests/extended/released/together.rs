@@ -5,6 +5,7 @@ use lock_runtime::{LockError, LockRequest};
 use lock_tests::processes::Peer;
 use lock_tests::replicas::Replicas;
 use lock_tests::{DEADLINE, Fleet, Recorder, eventually, eventually_async};
+use std::assert_matches;
 use std::process::Command;
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ async fn each_version_returns_and_clears_the_results_of_the_other() {
     assert_eq!(old(&["pay", "pay", "500", "first"]).await, "first");
     assert_eq!(new(500, "again").await.expect("a result"), "first");
     let conflict = new(900, "again").await;
-    assert!(matches!(conflict, Err(LockError::Conflict { .. })));
+    assert_matches!(conflict, Err(LockError::Conflict { .. }));
 
     old(&["clear", "pay"]).await;
     assert_eq!(new(900, "second").await.expect("it runs"), "second");

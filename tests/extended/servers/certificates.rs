@@ -5,6 +5,7 @@ use lock_runtime::{ConfigError, LockManager, NodeSpec, Tls};
 use lock_tests::certificates::{ClientFiles, Validity};
 use lock_tests::logs::{capture, captured};
 use lock_tests::{Authority, Certificate, DEADLINE, Disk, RedisServer, cycle, eventually, ready};
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -336,7 +337,7 @@ fn invalid_certificates_are_reported_when_the_manager_is_built() {
         ),
     ] {
         let error = build(tls).expect_err(reason);
-        assert!(matches!(error, ConfigError::Node { position: 1, .. }));
+        assert_matches!(error, ConfigError::Node { position: 1, .. });
         let message = format!("{error} {error:?}");
         assert!(message.contains(reason), "not {reason:?}: {message}");
         assert!(message.contains("rediss://redis.example:1"), "{message}");

@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_runtime::distributed_lock;
+use std::assert_matches;
 
 #[distributed_lock(key = "pay", ttl = "30s", database = db, transaction = tx)]
 #[distributed_lock(key = "account", ttl = "3s")]
@@ -57,7 +58,7 @@ async fn the_attributes_of_one_function_deliver_its_result() {
 #[tokio::test]
 async fn another_function_is_stopped_with_commit_unknown() {
     let error = lock_error(lose_during_commit(calls_pay).await);
-    assert!(matches!(error, LockError::CommitUnknown { .. }), "{error}");
+    assert_matches!(error, LockError::CommitUnknown { .. });
 }
 
 #[tokio::test]
@@ -70,7 +71,7 @@ async fn a_loss_after_the_commit_has_returned_is_only_a_loss() {
         std::future::pending::<()>().await;
     });
     let error = locks.scope(outer).await.unwrap_err();
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
 }
 
 #[tokio::test]

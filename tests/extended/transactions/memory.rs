@@ -3,6 +3,7 @@
 use super::*;
 use lock_runtime::distributed_lock;
 use lock_tests::{Fleet, RedisServer};
+use std::assert_matches;
 
 #[distributed_lock(key = "pay:{key}", ttl = "30s", wait = "15s", remember = "1h", request = (), database = db, transaction = tx, name = "pay")]
 async fn pay(db: PgPool, key: u32) -> Result<i64, Error> {
@@ -29,7 +30,7 @@ async fn only_a_function_with_a_lease_leaves_a_token_and_needs_room() {
         let _: String = server.command(&["SET", &format!("ballast:{key}"), &ballast]);
     }
     let error = lock_error(locks.scope(pay_with_lease(db.clone(), 3)).await);
-    assert!(matches!(error, LockError::NodesFull { .. }), "{error}");
+    assert_matches!(error, LockError::NodesFull { .. });
     assert_eq!(locks.scope(pay(db, 3)).await.unwrap(), 2);
 }
 

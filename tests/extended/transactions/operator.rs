@@ -4,6 +4,7 @@ use super::*;
 use lock_runtime::admin::{FindingKind, LockStatus, ReceiptKind};
 use lock_runtime::transaction::{Database, SharedDatabase};
 use lock_tests::{Fleet, RedisServer};
+use std::assert_matches;
 
 /// Returns whether the body has run.
 async fn run_job(locks: &LockManager, db: impl Database) -> bool {
@@ -80,10 +81,7 @@ async fn sees_and_clears(db: impl Database + SharedDatabase) {
             both.clear_result("job").await,
             both.clear_last_run("pay:done").await,
         ] {
-            assert!(
-                matches!(wrong, Err(LockError::InvalidCall { .. })),
-                "{wrong:?}"
-            );
+            assert_matches!(wrong, Err(LockError::InvalidCall { .. }));
         }
         for cleared in [
             both.clear_last_run("job").await,

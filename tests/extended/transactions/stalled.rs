@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::LockRequest;
 use lock_runtime::transaction::{Database, DatabaseError};
 use lock_tests::DEADLINE;
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -86,7 +87,7 @@ async fn call(lock: LockRequest, db: impl Database) -> Result<(), LockError> {
 #[track_caller]
 fn assert_down(result: Result<(), LockError>) {
     let error = result.unwrap_err();
-    assert!(matches!(error, LockError::DatabaseDown { .. }), "{error}");
+    assert_matches!(error, LockError::DatabaseDown { .. });
 }
 
 #[tokio::test]

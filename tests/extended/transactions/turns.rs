@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_runtime::transaction::{Database, DatabaseError};
 use lock_tests::{DEADLINE, Fleet, Mode, eventually, logs};
+use std::assert_matches;
 use std::pin::pin;
 use tokio::sync::Notify;
 
@@ -216,7 +217,7 @@ async fn the_end_of_a_shutdown_ends_the_wait_for_a_turn() {
         waiting(slow_turn(&locks, 2), shutdown).await
     });
     let error = ended.await.unwrap();
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use lock_runtime::LockRequest;
 use lock_runtime::transaction::{Database, DatabaseError, Dialect, Session};
 use lock_tests::{DEADLINE, logs};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use tokio::net::TcpSocket;
@@ -235,7 +236,7 @@ async fn a_slow_conflict_is_not_an_outage() {
     pay(&alone(), 1).await.unwrap().unwrap_err();
     let locks = alone();
     let error = pay(&locks, 2).await.unwrap_err();
-    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    assert_matches!(error, LockError::Conflict { .. });
 
     db.0.checkouts.store(0, SeqCst);
     call(account(&locks), &db).await.unwrap();
@@ -262,10 +263,7 @@ async fn stored_results_errors_and_shutdown_work_during_an_outage() {
 
     assert_eq!(remember(paid(), &db).await.unwrap(), 7);
     let invalid = call(locks.lock("").ttl(TTL), &db).await;
-    assert!(
-        matches!(invalid, Err(LockError::InvalidKey { .. })),
-        "{invalid:?}"
-    );
+    assert_matches!(invalid, Err(LockError::InvalidKey { .. }));
     assert_eq!(db.checkouts.load(SeqCst), 1);
 
     assert_down(call(account(&locks).name("probing"), &db).await);
@@ -280,10 +278,7 @@ async fn stored_results_errors_and_shutdown_work_during_an_outage() {
         sleep(POOL_TIMEOUT / 2).await;
         locks.shutdown(HOUR).await
     });
-    assert!(
-        matches!(waiting, Err(LockError::ShuttingDown { .. })),
-        "{waiting:?}"
-    );
+    assert_matches!(waiting, Err(LockError::ShuttingDown { .. }));
     assert_eq!((report.stopped, report.left), (0, 0));
 }
 
@@ -312,6 +307,6 @@ async fn a_ping_that_the_server_cancels_is_an_outage_and_no_locked_row() {
     assert_down(call(account(&locks), db).await);
 
     let error = call(account(&locks), db).await.unwrap_err();
-    assert!(matches!(error, LockError::DatabaseDown { .. }), "{error}");
+    assert_matches!(error, LockError::DatabaseDown { .. });
     assert_eq!(began.elapsed().as_secs(), 1);
 }

@@ -5,6 +5,7 @@ use super::{Driver, LEDGER_COUNTS, assert_no_warning, insert_then, lock, start};
 use crate::processes::Peer;
 use lock_runtime::LockError;
 use lock_runtime::transaction::{Isolation, create_table};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,16 +98,13 @@ pub async fn a_transaction_that_ends_early_leaves_a_doubt<D: Driver>() {
             })
         })
     };
-    assert!(matches!(
-        call("ended", "COMMIT").await,
-        Err(LockError::Lost { .. })
-    ));
-    assert!(matches!(
+    assert_matches!(call("ended", "COMMIT").await, Err(LockError::Lost { .. }));
+    assert_matches!(
         call("ended", "SELECT 1").await,
         Err(LockError::InDoubt { .. })
-    ));
-    assert!(matches!(call("failed", "SELECT 1 / 0").await, Ok(Err(_))));
-    assert!(matches!(call("failed", "SELECT 1").await, Ok(Ok(_))));
+    );
+    assert_matches!(call("failed", "SELECT 1 / 0").await, Ok(Err(_)));
+    assert_matches!(call("failed", "SELECT 1").await, Ok(Ok(_)));
     assert_eq!(postgres.query(LEDGER_COUNTS), "2|2");
 }
 
@@ -165,7 +163,7 @@ pub async fn a_demoted_primary_is_left_at_each_isolation_level<D: Driver>() {
                 .run(|tx, _| D::execute(tx, super::INSERT_LEDGER_ROW.to_owned()))
         };
         let error = call().await.expect_err("it is a standby");
-        assert!(matches!(error, LockError::DatabaseDown { .. }), "{error}");
+        assert_matches!(error, LockError::DatabaseDown { .. });
         point_to(primary.socket());
         assert_eq!(call().await.expect("it has reconnected"), Ok(()));
     }
@@ -201,7 +199,7 @@ pub async fn a_locked_row_costs_no_connection<D: Driver>() {
     let before = postgres.query(sessions);
     let waiting = lock("k").wait(Duration::from_secs(1)).redis_is_optional();
     let ended = insert_then::<D>(waiting, &pool, "SELECT 1").await;
-    assert!(matches!(ended, Err(LockError::Busy { .. })), "{ended:?}");
+    assert_matches!(ended, Err(LockError::Busy { .. }));
     insert_then::<D>(lock("other"), &pool, "SELECT 1")
         .await
         .expect("its row is free");

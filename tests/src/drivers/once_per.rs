@@ -5,6 +5,7 @@ use crate::{DEADLINE, dropped_after, eventually};
 use lock_runtime::transaction::{Database, Dialect, Session};
 use lock_runtime::{IdempotencyKey, LockError, LockManager, distributed_lock};
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
@@ -132,10 +133,7 @@ fn id(text: &str) -> IdempotencyKey {
 
 #[track_caller]
 fn assert_conflict(result: &Debit) {
-    assert!(
-        matches!(result, Err(LockError::Conflict { .. })),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(LockError::Conflict { .. }));
 }
 
 async fn check_edits<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {

@@ -8,6 +8,7 @@ use crate::{DEADLINE, dropped_after, eventually};
 use futures_util::future::join_all;
 use lock_runtime::transaction::Isolation;
 use lock_runtime::{LockError, LockManager};
+use std::assert_matches;
 use std::time::Duration;
 
 /// Makes an idempotent payment, and returns the number of the caller whose body committed it.
@@ -182,10 +183,7 @@ pub async fn a_commit_waits_for_the_standby<D: Driver>() {
     }
     primary.stop();
     let ended = call.await;
-    assert!(
-        matches!(ended, Err(LockError::CommitUnknown { .. })),
-        "{ended:?}"
-    );
+    assert_matches!(ended, Err(LockError::CommitUnknown { .. }));
 }
 
 /// Abandoned commits must not accumulate. The server keeps the connection of a commit that waits for a standby, even
@@ -197,16 +195,10 @@ pub async fn abandoned_commits_do_not_use_up_the_connections_of_the_server<D: Dr
     let call =
         async |key: &str| insert_then::<D>(lock(key).ttl(super::TTL / 3), &pool, "SELECT 1").await;
     for ended in join_all(["a", "b"].map(call)).await {
-        assert!(
-            matches!(ended, Err(LockError::CommitUnknown { .. })),
-            "{ended:?}"
-        );
+        assert_matches!(ended, Err(LockError::CommitUnknown { .. }));
     }
     for ended in join_all(["c", "d"].map(call)).await {
-        assert!(
-            matches!(ended, Err(LockError::DatabaseDown { .. })),
-            "{ended:?}"
-        );
+        assert_matches!(ended, Err(LockError::DatabaseDown { .. }));
     }
     let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     assert_eq!(primary.query(waits), "2");

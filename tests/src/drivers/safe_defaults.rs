@@ -5,6 +5,7 @@ use super::{Connection, Driver};
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::assert_matches;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -112,7 +113,7 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
     query(db, "UPDATE account SET cents = 100").await;
     let down = LockManager::unavailable();
     let error = down.scope(keyed::<D>(db, 1)).await.expect_err("an outage");
-    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    assert_matches!(error, LockError::NoQuorum { .. });
     down.scope(optional::<D>(db, 1)).await.expect("it pays");
     down.scope(returns::<D, _>(db, next_id(), ()))
         .await

@@ -6,6 +6,7 @@ use super::once_per::query;
 use crate::{RedisServer, patient_builder};
 use lock_runtime::transaction::create_table;
 use lock_runtime::{LockError, LockManager, distributed_lock};
+use std::assert_matches;
 use std::sync::Arc;
 
 const CARD: &str = concat!(module_path!(), "::card");
@@ -347,7 +348,7 @@ impl<D: Driver> Site<'_, D> {
             .await;
         let [payment, job] = restart_and_call().await;
         payment.expect("it pays");
-        assert!(matches!(job, Err(LockError::Unreadable { .. })), "{job:?}");
+        assert_matches!(job, Err(LockError::Unreadable { .. }));
     }
 
     async fn check_tenant_that_pays_first(&self) {

@@ -95,7 +95,7 @@ impl LockRequest {
     /// };
     /// assert!(pay(500).await??.is_fresh);
     /// assert!(!pay(500).await??.is_fresh);
-    /// assert!(matches!(pay(900).await, Err(LockError::Conflict { .. })));
+    /// std::assert_matches!(pay(900).await, Err(LockError::Conflict { .. }));
     /// # Ok(()) }
     /// ```
     #[doc(alias("idempotency_key", "idempotency key", "idempotent", "deduplicate"))]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::manager::LockManager;
 
@@ -159,7 +161,7 @@ fn the_same_server_twice_is_refused() {
     }
     let node = memory();
     let twice = LockManager::builder().node(node.clone()).node(node).build();
-    assert!(matches!(twice, Err(ConfigError::DuplicateNode { .. })));
+    assert_matches!(twice, Err(ConfigError::DuplicateNode { .. }));
     assert!(build(&["memory()", "memory()", "memory()"]).is_ok());
 }
 

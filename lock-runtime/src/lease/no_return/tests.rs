@@ -1,5 +1,6 @@
 //! Tests the point of no return with delayed requests and broken connections.
 
+use std::assert_matches;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -140,7 +141,7 @@ async fn a_body_whose_lease_ends_before_the_answers_does_not_pass() {
         stalled.node.send(&request, reply);
     }
     let first = first.await.unwrap();
-    assert!(matches!(first, Err(LockError::Lost { .. })), "{first:?}");
+    assert_matches!(first, Err(LockError::Lost { .. }));
 }
 
 fn links() -> [Arc<Connection>; 3] {

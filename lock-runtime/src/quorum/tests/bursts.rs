@@ -1,5 +1,6 @@
 //! Tests thousands of locks on nodes with limited throughput. The clock is paused, so the machine's speed is irrelevant.
 
+use std::assert_matches;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -194,7 +195,7 @@ async fn no_new_lock_is_taken_while_renewals_are_late() {
     sleep(2 * SECOND).await;
     let request = || locks.lock("new").ttl(TTL);
     let error = request().acquire().await.expect_err("overloaded");
-    assert!(matches!(error, LockError::Overloaded { .. }), "{error}");
+    assert_matches!(error, LockError::Overloaded { .. });
     assert_eq!(locks.stats().lost, 0);
     drop(leases);
     drop(request().wait(TTL).acquire().await.expect("there is room"));
@@ -313,7 +314,7 @@ async fn one_grant_of_two_is_an_outage() {
     let ([_, down], locks) = manager();
     down.set_speed(DOWN);
     let error = locks.lock("k").ttl(TTL).acquire().await.expect_err("down");
-    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    assert_matches!(error, LockError::NoQuorum { .. });
 }
 
 /// The lock of a transaction with `redis = optional`.

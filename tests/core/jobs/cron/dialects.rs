@@ -1,5 +1,7 @@
 //! Expressions of crontab, Quartz, Spring and robfig/cron.
 
+use std::assert_matches;
+
 use super::*;
 
 fn due_times(text: &str) -> Vec<SystemTime> {
@@ -139,6 +141,6 @@ async fn the_zone_of_an_expression_counts_and_no_other_one_replaces_it() {
     let due = in_zone("Asia/Tokyo").await.expect("the same zone");
     assert_eq!(due, Ok(Some(time("01 03:00"))));
     let error = in_zone("UTC").await.expect_err("two zones");
-    assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+    assert_matches!(error, LockError::InvalidCall { .. });
     assert!(error.to_string().contains("remove one"), "{error}");
 }

@@ -2,6 +2,7 @@
 
 use lock_runtime::{Lease, LockError, LockManager, LockRequest, OnLost, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, dropped_after, eventually, ready, stays};
+use std::assert_matches;
 use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -70,10 +71,7 @@ async fn after_a_shutdown_every_request_is_rejected() {
 
     let acquired = request(&locks, "k").wait(HOUR).acquire().await;
     let error = acquired.expect_err("acquired a lock after the shutdown");
-    assert!(
-        matches!(&error, LockError::ShuttingDown { key, .. } if key.as_str() == "k"),
-        "{error:?}"
-    );
+    assert_matches!(&error, LockError::ShuttingDown { key, .. } if key.as_str() == "k");
     assert!(!error.is_busy() && !error.is_outage(), "{error}");
     let message = error.to_string();
     assert!(
@@ -231,7 +229,7 @@ async fn a_function_that_does_not_end_in_time_is_stopped_before_its_lock_is_rele
     );
     let returned = call.await.expect("the function panicked");
     let error = returned.expect_err("the function returned");
-    assert!(matches!(error, LockError::Lost { .. }), "{error:?}");
+    assert_matches!(error, LockError::Lost { .. });
     assert!(error.to_string().contains("shut down"), "{error}");
     assert_eq!(
         locks.stats().lost,
@@ -253,10 +251,7 @@ async fn a_lease_without_a_function_is_lost_and_released() {
     assert!(renewed.is_lost() && fixed.is_lost());
     assert_eq!(fleet.nodes_with("k") + fleet.nodes_with("fixed"), 0);
     let extended = renewed.extend().await;
-    assert!(
-        matches!(extended, Err(LockError::Lost { .. })),
-        "{extended:?}"
-    );
+    assert_matches!(extended, Err(LockError::Lost { .. }));
     let released = renewed.release().await;
     released.expect("releasing a lock again after the shutdown failed");
     drop(fixed);
@@ -403,5 +398,5 @@ async fn a_call_that_is_queued_before_the_first_connection_is_rejected() {
 
     let (_, _, queued) = tokio::join!(locks.shutdown(Duration::ZERO), first, queued);
     let error = queued.unwrap_err();
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
 }

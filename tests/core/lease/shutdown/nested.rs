@@ -4,6 +4,7 @@ use super::{HOUR, is_shutting_down, request, start};
 use futures_util::poll;
 use lock_runtime::{LockError, LockManager, OnLost};
 use lock_tests::{DEADLINE, Fleet, eventually};
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -69,9 +70,6 @@ async fn the_end_of_the_grace_time_ends_the_wait() {
     let continuing = start(continuing, |_| second).await;
     let report = locks.shutdown(Duration::from_secs(5)).await;
     assert_eq!((report.stopped, report.left), (3, 0));
-    assert!(matches!(
-        stopped.await.unwrap(),
-        Err(LockError::Lost { .. })
-    ));
+    assert_matches!(stopped.await.unwrap(), Err(LockError::Lost { .. }));
     assert!(is_shutting_down(&continuing.await.unwrap().unwrap()));
 }

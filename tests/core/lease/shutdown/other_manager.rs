@@ -2,6 +2,7 @@
 
 use lock_runtime::{LockError, LockManager, distributed_lock, install, installed};
 use lock_tests::logs;
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ async fn no_first_call_starts_after_such_a_shutdown_while_its_manager_exists() {
     let (locks, writes) = (LockManager::from_env().unwrap(), Cell::new(0));
     locks.shutdown(Duration::ZERO).await;
     let error = write_twice(&writes).await.unwrap_err();
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
 
     drop(locks);
     write_twice(&writes).await.unwrap();

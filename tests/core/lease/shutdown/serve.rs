@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 use libc::{SIGINT, SIGTERM};
 use lock_runtime::{LockError, LockManager, ShutdownReport, stop_signal};
 use lock_tests::logs;
+use std::assert_matches;
 use std::future::pending;
 use std::io;
 use std::rc::Rc;
@@ -93,7 +94,7 @@ async fn a_body_that_outlasts_the_grace_period_is_cancelled() {
         let report = serve.await.unwrap();
         assert_eq!((report.stopped, report.left), (1, 0));
         assert_eq!(began.elapsed().as_secs(), seconds);
-        assert!(matches!(body.await.unwrap(), Err(LockError::Lost { .. })));
+        assert_matches!(body.await.unwrap(), Err(LockError::Lost { .. }));
     }
     assert_eq!(logs::captured().matches("was still running").count(), 2);
 }

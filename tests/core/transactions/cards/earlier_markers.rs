@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_tests::RedisServer;
+use std::assert_matches;
 
 #[tokio::test]
 async fn the_point_of_no_return_needs_a_majority_to_rule_out_a_marker_in_redis() {
@@ -13,5 +14,5 @@ async fn the_point_of_no_return_needs_a_majority_to_rule_out_a_marker_in_redis()
     });
 
     let error = paid.await.unwrap().unwrap_err();
-    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    assert_matches!(error, LockError::NoQuorum { .. });
 }

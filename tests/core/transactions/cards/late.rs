@@ -3,6 +3,7 @@
 use super::*;
 use lock_runtime::transaction::{Database, DatabaseError};
 use lock_tests::eventually;
+use std::assert_matches;
 use std::sync::atomic::AtomicBool;
 use tokio::sync::Notify;
 
@@ -152,7 +153,7 @@ async fn only_a_body_that_was_told_of_a_marker_replaces_it() {
     let runs = Arc::new(AtomicU32::new(0));
     let blind = alone().scope(without_lease(db.clone(), runs.clone())).await;
     for error in [lock_error(blind), retry(false).await.unwrap_err()] {
-        assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+        assert_matches!(error, LockError::InDoubt { .. });
     }
     assert_eq!(runs.load(SeqCst), 0);
     assert!(postgres.query(RECEIPT).starts_with("1 mark"));

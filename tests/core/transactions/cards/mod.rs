@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use lock_runtime::transaction::{SharedDatabase, unprepared};
 use lock_runtime::{Lease, LockRequest, Remember, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, dropped_after, eventually_async, logs};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicIsize, AtomicU32};
@@ -56,27 +57,24 @@ async fn pay(db: impl SharedDatabase, cents: u32, provider: Provider) -> Result<
 
 async fn the_whole_rule(db: impl SharedDatabase, clear: impl AsyncFn()) {
     for _ in 0..2 {
-        assert!(matches!(
-            pay(&db, 500, Provider::Refuses).await,
-            Err(Error::Sql(_))
-        ));
+        assert_matches!(pay(&db, 500, Provider::Refuses).await, Err(Error::Sql(_)));
     }
-    assert!(matches!(
+    assert_matches!(
         pay(&db, 500, Provider::LosesAnswer).await,
         Err(Error::Sql(_))
-    ));
+    );
     for _ in 0..2 {
         let doubt = lock_error(pay(&db, 500, Provider::Charges(1)).await);
-        assert!(matches!(doubt, LockError::InDoubt { .. }), "{doubt}");
+        assert_matches!(doubt, LockError::InDoubt { .. });
         let other = lock_error(pay(&db, 900, Provider::Charges(1)).await);
-        assert!(matches!(other, LockError::Conflict { .. }), "{other}");
+        assert_matches!(other, LockError::Conflict { .. });
     }
     clear().await;
     for number in [2, 3] {
         assert_eq!(pay(&db, 500, Provider::Charges(number)).await.unwrap(), 2);
     }
     let other = lock_error(pay(&db, 900, Provider::Charges(4)).await);
-    assert!(matches!(other, LockError::Conflict { .. }), "{other}");
+    assert_matches!(other, LockError::Conflict { .. });
 }
 
 #[tokio::test]
@@ -154,24 +152,18 @@ async fn a_mark_that_another_call_has_found_stays_and_keeps_its_age() {
             );
             lease.point_of_no_return().await
         });
-    assert!(matches!(
-        first.await.unwrap(),
-        Err(LockError::InvalidCall { .. })
-    ));
+    assert_matches!(first.await.unwrap(), Err(LockError::InvalidCall { .. }));
     let mark = postgres.query(RECEIPT);
     assert!(
         mark.starts_with("1 mark ") && mark.contains(" 3600000 -"),
         "{mark}"
     );
     let doubt = lock_error(pay(&db, 500, Provider::Refuses).await);
-    assert!(
-        matches!(doubt, LockError::InDoubt { age, .. } if age >= HOUR / 2),
-        "{doubt}"
-    );
+    assert_matches!(doubt, LockError::InDoubt { age, .. } if age >= HOUR / 2);
 
     let lock = request(&alone(), "pay", 500).transaction(&db);
     let with_transaction = lock.run(|_, _| Box::pin(async { Ok::<u32, ()>(0) })).await;
-    assert!(matches!(with_transaction, Err(LockError::InDoubt { .. })));
+    assert_matches!(with_transaction, Err(LockError::InDoubt { .. }));
 }
 
 #[tokio::test]
@@ -246,7 +238,7 @@ async fn a_cancelled_point_takes_its_mark_back() {
                 }
                 Err::<u32, _>(no_answer())
             });
-        assert!(matches!(cancelled.await.unwrap(), Err(Error::Sql(_))));
+        assert_matches!(cancelled.await.unwrap(), Err(Error::Sql(_)));
         assert_eq!(locks.shutdown(HOUR).await.left, 0);
         assert_eq!(postgres.query(RECEIPT), "", "after {polls} polls");
     }
@@ -344,7 +336,7 @@ async fn a_value_that_cannot_be_stored_still_ends_the_doubt() {
         })
     };
     assert!(pay().await.unwrap().unwrap().is_fresh);
-    assert!(matches!(pay().await, Err(LockError::Unreadable { .. })));
+    assert_matches!(pay().await, Err(LockError::Unreadable { .. }));
 }
 
 #[tokio::test]
@@ -376,18 +368,12 @@ async fn results_and_marks_from_before_the_rollout_still_count() {
         (new("paid").await.unwrap(), new("cleared").await.unwrap()),
         (1, 2)
     );
-    assert!(matches!(
-        lock_error(new("open").await),
-        LockError::InDoubt { .. }
-    ));
+    assert_matches!(lock_error(new("open").await), LockError::InDoubt { .. });
     let without_redis = request(&alone(), "open", 500).database(&db);
     let doubt = without_redis
         .run(|lease| charge(lease, Provider::Charges(3)))
         .await;
-    assert!(matches!(
-        lock_error(doubt.unwrap()),
-        LockError::InDoubt { .. }
-    ));
+    assert_matches!(lock_error(doubt.unwrap()), LockError::InDoubt { .. });
 
     let booked = request(&locks, "open", 500)
         .database(&db)
@@ -415,7 +401,7 @@ async fn nothing_happened_also_takes_a_mark_in_redis_back() {
             .unwrap()
     };
     for _ in 0..2 {
-        assert!(matches!(pay(Provider::Refuses).await, Err(Error::Sql(_))));
+        assert_matches!(pay(Provider::Refuses).await, Err(Error::Sql(_)));
         assert_eq!(fleet.nodes_with("{pay}:lock-doubt"), 0);
     }
     assert!(!logs::captured().contains("in doubt"));
@@ -427,10 +413,7 @@ async fn nothing_happened_also_takes_a_mark_in_redis_back() {
             .await
             .and(lease.point_of_no_return().await)
     });
-    assert!(matches!(
-        stranger.await.unwrap(),
-        Err(LockError::InvalidCall { .. })
-    ));
+    assert_matches!(stranger.await.unwrap(), Err(LockError::InvalidCall { .. }));
     assert!(locks.inspect("pay").await.unwrap().doubt.is_some());
 }
 

@@ -1,5 +1,7 @@
 //! A function with `database` alone meets a transaction: inside its body, or with its key during a rollout.
 
+use std::assert_matches;
+
 use super::*;
 
 #[distributed_lock(key = "account", database = db, transaction = tx, isolation = serializable)]
@@ -33,7 +35,7 @@ async fn a_point_is_refused_inside_a_transaction_that_could_not_commit_after_it(
         locks.scope(optional(db.clone())).await,
     ] {
         let error = lock_error(refused);
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
     }
     assert_eq!(
         postgres.query("SELECT count(receipt) FROM lock_claims_v1"),
@@ -52,7 +54,7 @@ async fn a_transaction_does_not_run_for_a_key_in_doubt() {
         .run(|tx, _| Box::pin(book(tx, "account", "")))
         .await
         .unwrap_err();
-    assert!(matches!(error, LockError::InDoubt { .. }), "{error}");
+    assert_matches!(error, LockError::InDoubt { .. });
     assert_eq!(rows(&postgres), "0");
 }
 
@@ -75,7 +77,7 @@ async fn overtaken(db: &PgPool, provider: Provider) -> Result<u32, Error> {
 async fn a_transaction_rolls_back_over_a_new_result() {
     let (postgres, db) = start().await;
     let error = lock_error(overtaken(&db, Provider::Charges(1)).await);
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert_eq!(overtaken(&db, Provider::Charges(3)).await.unwrap(), 1);
     assert_eq!(rows(&postgres), "0");
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_tests::logs;
+use std::assert_matches;
 use std::time::SystemTime;
 
 #[distributed_lock(once_per = "pay:{id}", name = "pay", ttl = "30s", database = db, transaction = _tx)]
@@ -19,7 +20,7 @@ async fn a_value_that_is_neither_a_string_nor_an_integer_is_an_invalid_key() {
     for value in ["null", "true", "1.0", "[1]", r#"{"id":1}"#] {
         let value: serde_json::Value = value.parse().unwrap();
         let error = lock_error(alone().scope(pay(db.clone(), value, ())).await);
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidKey { .. });
         let advice = "`{id}` in `once_per` must serialize as a string or an integer";
         assert!(error.to_string().contains(advice), "{error}");
     }
@@ -31,7 +32,7 @@ async fn a_missing_or_empty_id_is_an_invalid_key() {
     let db = sqlite().await;
     for id in [None, Some("")] {
         let error = lock_error(alone().scope(pay(db.clone(), id, ())).await);
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidKey { .. });
         for part in ["require a key", "gives up the protection against retries"] {
             assert!(error.to_string().contains(part), "{error}");
         }
@@ -71,12 +72,12 @@ async fn a_timestamp_among_the_parameters_causes_a_warning_that_names_ignore() {
     let call = |now| alone().scope(pay(db.clone(), 1, now));
     call(SystemTime::UNIX_EPOCH).await.unwrap();
     let error = lock_error(call(SystemTime::now()).await);
-    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    assert_matches!(error, LockError::Conflict { .. });
 
     let log = logs::captured();
     let lines: Vec<_> = log.lines().filter(|it| it.contains("rejected")).collect();
     let is_advice = |line: &str| line.starts_with("WARN") && line.contains("`ignore`");
-    assert!(matches!(&*lines, [line] if is_advice(line)), "{log}");
+    assert_matches!(&*lines, [line] if is_advice(line), "{log}");
 }
 
 #[tokio::test]
@@ -110,7 +111,7 @@ async fn a_lock_inside_the_body_is_rejected_without_advising_a_second_attribute(
     let calls: [BoxFuture<'static, _>; 2] = [Box::pin(plain()), Box::pin(pay(db.clone(), 1, ()))];
     for inner in calls {
         let error = lock_error(alone().scope(outer(db.clone(), 1, inner)).await);
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
         assert!(!error.to_string().contains("attribute"), "{error}");
     }
 }

@@ -1,6 +1,7 @@
 //! A loop in `keys`, with a database.
 
 use super::*;
+use std::assert_matches;
 use std::collections::HashSet;
 use std::ops::Range;
 
@@ -45,7 +46,7 @@ async fn an_empty_cart_can_decline_and_a_huge_one_writes_nothing() {
     let (postgres, db) = start().await;
     for seats in [0..1025, 0..u64::MAX] {
         let error = lock_error(alone().scope(range(&db, 1, seats)).await);
-        assert!(matches!(error, LockError::InvalidKey { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidKey { .. });
     }
     assert_eq!(postgres.query(KEYS), "");
 
@@ -72,7 +73,7 @@ async fn each_retry_with_a_hash_set_gets_the_first_result() {
         assert_eq!(bought.unwrap(), 0);
     }
     let other = alone().scope(buy(db.clone(), 1, [1, 2, 3, 5].into())).await;
-    assert!(matches!(lock_error(other), LockError::Conflict { .. }));
+    assert_matches!(lock_error(other), LockError::Conflict { .. });
 }
 
 #[tokio::test]

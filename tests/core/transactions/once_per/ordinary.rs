@@ -63,6 +63,8 @@ impl Shop {
 
 /// Each of these functions has the request `(id, 30)`, takes 35 cents, and returns the balance.
 mod shapes {
+    use std::assert_matches;
+
     use super::*;
 
     impl Shop {
@@ -169,7 +171,7 @@ mod shapes {
                 assert_eq!(call(shape, &db, &id, 30).await.unwrap(), balance, "{shape}");
             }
             let error = lock_error(call(first, &db, &id, 5000).await);
-            assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+            assert_matches!(error, LockError::Conflict { .. });
         }
         assert_eq!(balances(&db).await, [100_000 - 35 * SHAPES, 100_000]);
     }

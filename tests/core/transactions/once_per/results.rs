@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use std::assert_matches;
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -181,7 +182,7 @@ async fn a_decline_is_unreadable_or_misread_after_its_newtype_is_added_or_remove
     struct Reply(Result<Value, u8>);
 
     let (db, locks) = (ledger().await, alone());
-    let assert_unreadable = |error| assert!(matches!(error, LockError::Unreadable { .. }));
+    let assert_unreadable = |error| assert_matches!(error, LockError::Unreadable { .. });
     let bare = Err::<Value, u8>(2);
 
     let first = locks.scope(generic(&db, 1, bare.clone())).await;

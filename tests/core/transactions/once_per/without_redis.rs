@@ -6,6 +6,7 @@ mod shutdown;
 use super::*;
 use futures_util::FutureExt;
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
+use std::assert_matches;
 use std::future::pending;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -273,7 +274,7 @@ async fn max_hold_and_a_lost_enclosing_lock_stop_it() {
             unused(bank.clone(), 2, lose.boxed())
         });
         let error = ended.await.unwrap_err();
-        assert!(matches!(error, LockError::Lost { .. }), "{error}");
+        assert_matches!(error, LockError::Lost { .. });
 
         assert_eq!(bank.locks.shutdown(DEADLINE).await.stopped, 0);
         assert_eq!(bank.rows().await, 0);
@@ -301,7 +302,7 @@ async fn a_long_pause_and_an_early_end_have_errors_that_do_not_name_another_valu
     assert!(error.contains(hint), "{error}");
 
     let error = lock_error(alone().scope(commits(&db, 2)).await);
-    assert!(matches!(error, LockError::Lost { .. }), "{error}");
+    assert_matches!(error, LockError::Lost { .. });
     assert_eq!(logged("optional"), [""; 0]);
 }
 
@@ -321,9 +322,9 @@ async fn a_function_that_needs_redis_gets_its_own_lock_and_none_inside_it() {
 
         let inside = |key| lock(key).run(|_| async {}).map(|ran| Ok(ran?)).boxed();
         let error = lock_error(unused(bank.clone(), 3, inside("other")).await);
-        assert!(matches!(error, LockError::InvalidCall { .. }), "{error}");
+        assert_matches!(error, LockError::InvalidCall { .. });
         let error = lock_error(unused(bank.clone(), 3, inside("account")).await);
-        assert!(matches!(error, LockError::AlreadyHeld { .. }), "{error}");
+        assert_matches!(error, LockError::AlreadyHeld { .. });
     })
     .await;
 }

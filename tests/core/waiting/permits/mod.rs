@@ -7,6 +7,7 @@ mod stress;
 use futures_util::future::{join_all, try_join_all};
 use lock_runtime::{Lease, LockError, LockManager, LockRequest, distributed_lock};
 use lock_tests::dropped_after;
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -106,7 +107,7 @@ async fn a_call_inside_a_permit_of_its_key_is_already_held() {
     let locks = LockManager::in_memory();
     for inner in [one_of(&locks, 3), locks.lock("exports").ttl(TTL)] {
         let nested = one_of(&locks, 3).run(|_| inner.acquire()).await.unwrap();
-        assert!(matches!(nested, Err(LockError::AlreadyHeld { .. })));
+        assert_matches!(nested, Err(LockError::AlreadyHeld { .. }));
     }
 }
 
@@ -144,7 +145,7 @@ async fn a_wrong_request_is_an_error() {
         );
     }
     let reserved = locks.lock("{k}:lock-permit:1").ttl(TTL).acquire().await;
-    assert!(matches!(reserved, Err(LockError::InvalidKey { .. })));
+    assert_matches!(reserved, Err(LockError::InvalidKey { .. }));
 }
 
 #[tokio::test(start_paused = true)]

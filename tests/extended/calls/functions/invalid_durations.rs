@@ -2,6 +2,7 @@
 
 #![allow(clippy::panic, clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use lock_runtime::{LockError, LockManager, distributed_lock};
@@ -43,7 +44,7 @@ fn locks() -> LockManager {
 #[track_caller]
 fn assert_refused(outcome: Result<(), LockError>, reason: &str) {
     let error = outcome.unwrap_err();
-    assert!(matches!(error, LockError::InvalidTtl { .. }), "{error:?}");
+    assert_matches!(error, LockError::InvalidTtl { .. });
     assert!(error.to_string().contains(reason), "{error}");
 }
 

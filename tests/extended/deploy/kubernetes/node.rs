@@ -10,6 +10,7 @@ use lock_tests::http::ask;
 use lock_tests::port::ReservedPort;
 use lock_tests::processes::Peer;
 use lock_tests::{DEADLINE, cycle, eventually_async, eventually_blocking, ready};
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -258,10 +259,7 @@ async fn a_killed_node_still_has_its_locks_after_a_restart() {
     let lock = ["SET", "shop:k", "owner", "NX", "PX", "60000"];
     assert_eq!(node.command(&lock), Ok("OK".to_owned()));
     node.server.kill();
-    assert!(matches!(
-        node.probe("livenessProbe"),
-        ProbeResult::Failed(_)
-    ));
+    assert_matches!(node.probe("livenessProbe"), ProbeResult::Failed(_));
     let node = Node::start_with(node.pod, &[]);
     node.wait_until_ready();
     assert_eq!(node.command(&["GET", "shop:k"]), Ok("owner".to_owned()));
@@ -365,7 +363,7 @@ fn a_wrong_password_of_the_probe_does_not_restart_the_node() {
     let is_refused = matches!(&probed, ProbeResult::Failed(text) if text.starts_with("NOAUTH"));
     assert!(is_refused, "{probed:?}");
     let probed = node.probe("livenessProbe");
-    assert!(matches!(probed, ProbeResult::Succeeded(_)), "{probed:?}");
+    assert_matches!(probed, ProbeResult::Succeeded(_));
 }
 
 /// A client that leaks connections does so on all nodes, so all nodes would restart at the same time.
@@ -382,7 +380,7 @@ fn a_node_without_free_connections_is_not_ready_but_is_not_restarted() {
     });
     for _ in 0..10 {
         let probed = node.probe("livenessProbe");
-        assert!(matches!(probed, ProbeResult::Succeeded(_)), "{probed:?}");
+        assert_matches!(probed, ProbeResult::Succeeded(_));
     }
     drop(connections);
     node.wait_until_ready();

@@ -12,6 +12,7 @@ use crate::deploy::kubernetes::render::{DIRECTORIES, Rendered, documented_overla
 use crate::operators::parse_yaml;
 use lock_runtime::{LockError, LockManager};
 use serde_json::Value;
+use std::assert_matches;
 use std::time::Duration;
 use values::{containers, environment, number, text};
 
@@ -81,10 +82,7 @@ async fn the_manifests_use_the_default_max_ttl_of_the_library() {
     };
     assert!(acquire(MAX_TTL).await.is_ok());
     let longer = acquire(MAX_TTL + 1).await;
-    assert!(
-        matches!(longer, Err(LockError::InvalidTtl { .. })),
-        "{longer:?}"
-    );
+    assert_matches!(longer, Err(LockError::InvalidTtl { .. }));
 }
 
 fn nodes(rendered: &Rendered) -> &Value {

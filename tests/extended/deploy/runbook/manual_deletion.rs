@@ -3,6 +3,7 @@
 use super::{LONG, occupy, start_with, time_without_vote, vacate};
 use lock_runtime::LockError;
 use lock_tests::{DEADLINE, Disk, Fleet, Recorder, eventually, eventually_async};
+use std::assert_matches;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -46,7 +47,7 @@ async fn a_deleted_lock_has_two_holders_until_the_first_one_renews_it() {
         .expect("the call ends in time")
         .expect("the task does not panic");
     let overlap = deleted.elapsed();
-    assert!(matches!(result, Err(LockError::Lost { .. })), "{result:?}");
+    assert_matches!(result, Err(LockError::Lost { .. }));
     assert!(
         overlap < TTL * 2 / 3,
         "the first call ended after {overlap:?}, but a renewal is due after {:?}",

@@ -14,6 +14,7 @@ use crate::payments::service::{Backend, Service};
 use futures_util::future::join_all;
 use lock_tests::processes::{example, stops};
 use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually, eventually_async};
+use std::assert_matches;
 
 /// One payment for each recipe.
 const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
@@ -242,7 +243,7 @@ async fn a_process_that_freezes_for_longer_than_the_ttl_books_nothing_until_a_re
         .await;
         process.resume();
     });
-    assert!(matches!(status, Some(500 | 503)), "{status:?}");
+    assert_matches!(status, Some(500 | 503));
     assert_eq!(backend.booking("1:a").await, None);
     let answer = service.retry("1:a").await;
     backend.assert_paid_once("1:a", answer).await;

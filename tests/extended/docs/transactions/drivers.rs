@@ -5,6 +5,7 @@ mod code;
 
 use crate::transactions::*;
 use futures_util::future::try_join_all;
+use std::assert_matches;
 
 const MIGRATION: &str = include_str!("../../../../lock-runtime/migrations/lock_claims_v1.sql");
 
@@ -87,9 +88,6 @@ async fn a_commit_that_a_crash_has_left_unknown_is_not_repeated() {
     postgres.query("ALTER SYSTEM SET synchronous_standby_names = ''");
     postgres.crash();
     let error = call.await.unwrap_err().downcast();
-    assert!(
-        matches!(error, Ok(LockError::CommitUnknown { .. })),
-        "{error:?}"
-    );
+    assert_matches!(error, Ok(LockError::CommitUnknown { .. }));
     assert_eq!(rows(&postgres), "1");
 }

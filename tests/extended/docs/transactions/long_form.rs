@@ -1,5 +1,7 @@
 //! Deployed payments and webhooks keep the long form of `docs/reference/stored-results.md`.
 
+use std::assert_matches;
+
 use super::{BALANCE, calls, client_key, with_prefix};
 use crate::transactions::*;
 
@@ -67,7 +69,7 @@ async fn a_retry_is_replayed_without_redis_but_rejected_after_a_switch_to_once_p
         alone().scope(calls::webhook::call(db.clone())).await,
     ] {
         let error = switched.unwrap_err().downcast();
-        assert!(matches!(error, Ok(LockError::Conflict { .. })), "{error:?}");
+        assert_matches!(error, Ok(LockError::Conflict { .. }));
     }
     assert_eq!(
         postgres.query("SELECT cents, paid FROM accounts, invoices"),

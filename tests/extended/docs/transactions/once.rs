@@ -5,6 +5,7 @@ use super::replica;
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Fleet, eventually_async};
+use std::assert_matches;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, UnixStream};
 use tokio::sync::watch;
@@ -83,7 +84,7 @@ async fn refused_transfers_and_opposite_directions_keep_the_sum() {
     assert!(!send("unknown receiver", 1, 3, 5).await.unwrap());
     assert!(send("to itself", 1, 1, 5).await.unwrap());
     let other = send("to itself", 1, 2, 5).await.unwrap_err().downcast();
-    assert!(matches!(other, Ok(LockError::Conflict { .. })), "{other:?}");
+    assert_matches!(other, Ok(LockError::Conflict { .. }));
     let (there, back) = tokio::join!(send("a", 1, 2, 30), send("a", 2, 1, 10));
     assert!(there.unwrap() && back.unwrap());
     let balances = postgres.query("SELECT cents FROM accounts ORDER BY id");
@@ -100,10 +101,7 @@ async fn with_its_keys_in_the_wrong_order_a_second_transfer_is_a_conflict() {
         "UPDATE lock_claims_v1 SET key = 'transfer:1:february' WHERE key = 'transfer:1:january'",
     );
     let second = send("february").await.unwrap_err().downcast();
-    assert!(
-        matches!(second, Ok(LockError::Conflict { .. })),
-        "{second:?}"
-    );
+    assert_matches!(second, Ok(LockError::Conflict { .. }));
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use super::calls::webhook;
 use super::{block, with_prefix};
 use crate::transactions::*;
 use lock_tests::{DEADLINE, eventually_async};
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, watch};
 
@@ -51,7 +52,7 @@ async fn a_payment_in_several_events_is_credited_once() {
     assert_eq!(postgres.query("SELECT paid FROM invoices"), "10");
     let error = alone().scope(webhook::other_invoice(db.clone())).await;
     let error = error.unwrap_err().downcast::<LockError>().unwrap();
-    assert!(matches!(error, LockError::Conflict { .. }), "{error}");
+    assert_matches!(error, LockError::Conflict { .. });
 }
 
 /// The sender of the events. Its responses with the first state are delayed.
@@ -98,7 +99,7 @@ async fn a_subscription_that_is_activated_in_its_first_second_ends_up_active() {
     let (stale, ()) = tokio::join!(deliver(1), activate);
     assert_eq!(postgres.query("SELECT state FROM subscriptions"), "active");
     let stale = stale.unwrap_err().downcast::<LockError>().unwrap();
-    assert!(matches!(stale, LockError::Lost { .. }), "{stale}");
+    assert_matches!(stale, LockError::Lost { .. });
 
     deliver(1).await.unwrap();
     assert_eq!(postgres.query("SELECT state FROM subscriptions"), "active");

@@ -7,6 +7,7 @@ use lock_tests::{
     DEADLINE, Disk, Fleet, Mode, Proxy, RedisServer, SentinelDeployment, cycle, dropped_after,
     eventually_async, ready,
 };
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 mod down;
@@ -283,8 +284,9 @@ async fn new_and_restarted_nodes_are_reported() {
     let locks = fleet.manager();
     let report = check(&locks).await;
     only(&report, &[], (Severity::Note, FindingKind::NewDeployment));
-    assert!(
-        matches!(report.servers[0].state, ServerState::Abstains(_)),
+    assert_matches!(
+        report.servers[0].state,
+        ServerState::Abstains(_),
         "{report}"
     );
 

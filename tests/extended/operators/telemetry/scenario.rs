@@ -8,6 +8,7 @@ use lock_runtime::{LockError, LockManager, LockRequest, OnLost, distributed_lock
 use lock_tests::{
     DEADLINE, Fleet, Mode, Proxy, dropped_after, eventually, eventually_async, ready,
 };
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::Level;
@@ -115,7 +116,7 @@ impl Scenario {
             .await
             .expect("the lock is free");
         let busy = request(locks, "busy", LONG).run(async |_| ()).await;
-        assert!(matches!(busy, Err(LockError::Busy { .. })), "{busy:?}");
+        assert_matches!(busy, Err(LockError::Busy { .. }));
         let waiting = request(locks, "busy", LONG).wait_forever();
         let dropped = dropped_after(1, waiting.run(async |_| ())).await;
         assert!(dropped.is_none(), "the lock is not held");
@@ -145,14 +146,14 @@ impl Scenario {
 
         let nested = request(locks, "nested", LONG).run(async |_| {
             let again = request(locks, "nested", LONG).run(async |_| ()).await;
-            assert!(matches!(again, Err(LockError::AlreadyHeld { .. })));
+            assert_matches!(again, Err(LockError::AlreadyHeld { .. }));
         });
         nested.await.expect("the lock is free");
         let refused = request(locks, "too long", LONG * 1000)
             .extend(false)
             .acquire()
             .await;
-        assert!(matches!(refused, Err(LockError::InvalidTtl { .. })));
+        assert_matches!(refused, Err(LockError::InvalidTtl { .. }));
 
         let request = request(locks, "panics", LONG);
         let panics = tokio::spawn(request.run(async |_| panic!("by the test")));
@@ -364,10 +365,7 @@ impl Scenario {
             });
             expired.await
         };
-        assert!(
-            matches!(expired, Err(LockError::Lost { .. })),
-            "{expired:?}"
-        );
+        assert_matches!(expired, Err(LockError::Lost { .. }));
         self.set_all_proxies(&Mode::Pass);
         ready(locks).await;
     }
@@ -391,7 +389,7 @@ impl Scenario {
         let late = pay(&locks, SECRET)
             .await
             .expect_err("the manager is shut down");
-        assert!(matches!(late, LockError::ShuttingDown { .. }), "{late}");
+        assert_matches!(late, LockError::ShuttingDown { .. });
         tick(&locks, SECRET).await;
     }
 }
@@ -422,5 +420,5 @@ async fn without_manager() {
     let error = unmanaged(SECRET)
         .await
         .expect_err("no manager is installed");
-    assert!(matches!(error, LockError::NotConfigured { .. }));
+    assert_matches!(error, LockError::NotConfigured { .. });
 }

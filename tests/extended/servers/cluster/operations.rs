@@ -5,6 +5,7 @@ use lock_runtime::admin::{Finding, FindingKind, LockStatus, ServerState};
 use lock_runtime::{ConfigError, LockError, LockManager};
 use lock_tests::server::Options;
 use lock_tests::{Cluster, DEADLINE, RedisServer, eventually, ready};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 /// Keys with and without a valid hash tag, and with unusual characters.
@@ -252,7 +253,7 @@ async fn inspect_and_force_release_work_on_every_server() {
         let lease = locks.lock(&*key).ttl(TTL).fenced(true).acquire().await;
         let lease = lease.expect("free");
         let seen = operator.inspect(&*key).await.expect("a key");
-        assert!(matches!(seen.status(), LockStatus::Held { .. }), "{seen}");
+        assert_matches!(seen.status(), LockStatus::Held { .. }, "{seen}");
         let forced = operator.force_release(&*key).await.expect("a key");
         assert!(forced.is_complete() && !forced.was_free(), "{forced}");
         let renewed = lease.extend().await;
@@ -312,7 +313,7 @@ async fn errors_suggest_the_right_scheme_for_clusters_and_single_servers() {
     }
     let url = format!("{}/1", cluster.url());
     let refused = LockManager::builder().prefix("").node(url).build();
-    assert!(matches!(refused, Err(ConfigError::Node { .. })));
+    assert_matches!(refused, Err(ConfigError::Node { .. }));
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use lock_runtime::admin::LockStatus;
 use lock_runtime::{Lease, LockManager};
 use lock_tests::cluster::Step;
 use lock_tests::{Cluster, DEADLINE, eventually};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -136,7 +137,7 @@ async fn a_held_lock_survives_while_its_fencing_token_is_on_another_server() {
                 let busy = rival.lock(held).ttl(TTL).acquire().await;
                 assert!(busy.expect_err("held").is_busy());
                 let seen = rival.inspect(held).await.expect("a key");
-                assert!(matches!(seen.status(), LockStatus::Held { .. }), "{seen}");
+                assert_matches!(seen.status(), LockStatus::Held { .. }, "{seen}");
 
                 let refused = request(free)
                     .acquire()

@@ -4,6 +4,7 @@ use super::{TTL, assert_refused, manager, try_cycle};
 use lock_runtime::admin::DownCause;
 use lock_runtime::{Credentials, LockError, NodeSpec};
 use lock_tests::{Authority, Mode, Proxy, RedisServer};
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 
@@ -53,10 +54,7 @@ async fn a_shutdown_ends_the_wait_for_the_first_connection() {
     assert!(futures_util::poll!(&mut call).is_pending());
     let _ = locks.shutdown(Duration::ZERO).await;
     let result = futures_util::FutureExt::now_or_never(call);
-    assert!(
-        matches!(result, Some(Err(LockError::ShuttingDown { .. }))),
-        "{result:?}"
-    );
+    assert_matches!(result, Some(Err(LockError::ShuttingDown { .. })));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! `keys` with `remember`.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test]
@@ -19,10 +21,7 @@ async fn the_first_key_as_written_has_the_receipt() {
             .await
     };
     wrong_order("pay:2").await.unwrap().unwrap();
-    assert!(matches!(
-        wrong_order("pay:3").await,
-        Err(LockError::Conflict { .. })
-    ));
+    assert_matches!(wrong_order("pay:3").await, Err(LockError::Conflict { .. }));
 }
 
 #[tokio::test]

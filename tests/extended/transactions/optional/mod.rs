@@ -9,6 +9,7 @@ use futures_util::future::{join_all, try_join_all};
 use lock_runtime::transaction::{Isolation, TransactionRequest};
 use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, dropped_after, eventually, eventually_async, logs};
+use std::assert_matches;
 use std::time::Instant;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -135,7 +136,7 @@ async fn payments_and_replays_work_while_redis_is_down_or_full() {
             assert_eq!(paid.unwrap(), i64::from(payment));
         }
         let other = locks.scope(pay(db.clone(), payment, 900)).await;
-        assert!(matches!(lock_error(other), LockError::Conflict { .. }));
+        assert_matches!(lock_error(other), LockError::Conflict { .. });
     }
     assert_eq!(rows(&postgres), "3");
     assert!(logs::captured().contains("call continues without Redis"));

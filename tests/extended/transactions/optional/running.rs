@@ -1,5 +1,7 @@
 //! What stops a running body, and what it keeps from other callers.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test]
@@ -129,7 +131,7 @@ async fn the_database_ends_a_pause_after_the_ttl_and_the_error_says_so() {
         end.send(()).unwrap();
     });
     let error = frozen.unwrap_err();
-    assert!(matches!(error, LockError::RolledBack { .. }), "{error}");
+    assert_matches!(error, LockError::RolledBack { .. });
     assert!(
         error
             .to_string()

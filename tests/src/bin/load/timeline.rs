@@ -203,6 +203,7 @@ fn find_violation(order: &Order, faults: &[Fault]) -> Option<&'static str> {
 mod tests {
     use super::*;
     use crate::faults::plan;
+    use std::assert_matches;
     use std::path::PathBuf;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -253,10 +254,7 @@ mod tests {
     #[track_caller]
     fn assert_one_violation(orders: &[Order], faults: &[Fault], words: &str) {
         let found = violations_of(orders, faults);
-        assert!(
-            matches!(&found[..], [one] if one.contains(words)),
-            "{words}: {found:?}"
-        );
+        assert_matches!(&found[..], [one] if one.contains(words), "{words}: {found:?}");
     }
 
     /// Builds a steady load in which the order at `millis` gets `answer`, and all others are sold.

@@ -143,6 +143,7 @@ fn split_digits(text: &str) -> (&str, &str) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::hint::black_box;
     use std::time::Instant;
 
@@ -156,7 +157,7 @@ mod tests {
             let text = format!("e7{}", "a".repeat(rest));
             let time = |_| {
                 let began = Instant::now();
-                assert!(matches!(read_power(black_box(&text)), Some((7, _))));
+                assert_matches!(read_power(black_box(&text)), Some((7, _)));
                 began.elapsed().as_nanos().max(100)
             };
             (0..200).map(time).min().expect("there are calls")

@@ -1,5 +1,6 @@
 //! Tests rounds for a key with `remember` on nodes that disagree.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ async fn needs_release(loses_first_answer: bool) -> bool {
     store(&node, result(1, HOUR)).await;
     let round = Round::new(&quorum(&[&node]), &request()).unwrap();
     round.ask_one(0).await;
-    assert!(matches!(round.reply(0), Some(Ok(Answer::Done(_)))));
+    assert_matches!(round.reply(0), Some(Ok(Answer::Done(_))));
     if loses_first_answer {
         round
             .replies

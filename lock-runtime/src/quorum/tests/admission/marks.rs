@@ -1,5 +1,7 @@
 //! Tests how long a point of no return waits for servers that are late or frozen.
 
+use std::assert_matches;
+
 use super::*;
 
 impl World {
@@ -46,7 +48,7 @@ async fn the_wait_ends_with_the_lease_and_the_marker_is_withdrawn() {
     let world = World::new().await;
     let fault = async { world.pause(millis(1005)) };
     let (passed, took) = world.pass_point(millis(1000), fault).await;
-    assert!(matches!(passed, Err(LockError::Lost { .. })), "{passed:?}");
+    assert_matches!(passed, Err(LockError::Lost { .. }));
     assert!(took < millis(990), "{took:?}");
     sleep(millis(1000)).await;
     assert!(world.count("card", |action| matches!(action, Action::Unmark(_))) > 0);

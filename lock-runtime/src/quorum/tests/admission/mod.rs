@@ -10,6 +10,7 @@ mod renewals;
 mod results;
 mod server;
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -456,7 +457,7 @@ async fn a_shutdown_ends_the_wait_for_a_slot() {
     assert!(poll!(&mut waiting).is_pending());
     world.locks.inner.quorum.stop();
     let began = Instant::now();
-    assert!(matches!(waiting.await, Err(LockError::ShuttingDown { .. })));
+    assert_matches!(waiting.await, Err(LockError::ShuttingDown { .. }));
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
 

@@ -1,5 +1,7 @@
 //! Tests which releases are held back while the servers are overloaded.
 
+use std::assert_matches;
+
 use super::*;
 
 impl World {
@@ -227,7 +229,7 @@ async fn an_acquire_first_sends_the_release_of_its_key() {
             .requests
             .iter()
             .rfind(|request| &*request.owner.key == "held:99");
-        assert!(matches!(last.unwrap().action, Action::Acquire { .. }));
+        assert_matches!(last.unwrap().action, Action::Acquire { .. });
         Ok::<_, ()>(())
     });
     job.await.unwrap().unwrap();

@@ -1,5 +1,7 @@
 //! Tests when renewals are sent, and how they fare on servers that respond after `node_timeout`.
 
+use std::assert_matches;
+
 use tokio::task::yield_now;
 
 use super::*;
@@ -121,7 +123,7 @@ async fn renewals_that_are_due_together_are_queued_without_yielding() {
     advance(TTL / 2).await;
     for _ in 0..100 {
         yield_now().await;
-        assert!(matches!(world.renewals(), 0 | 200), "{}", world.renewals());
+        assert_matches!(world.renewals(), 0 | 200, "{}", world.renewals());
     }
     assert_eq!(world.renewals(), 200);
 }

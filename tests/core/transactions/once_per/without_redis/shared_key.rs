@@ -1,5 +1,7 @@
 //! The warning about a function that needs Redis on the key of such a payment.
 
+use std::assert_matches;
+
 use super::*;
 
 const SHARED_KEY: &str = "WARN message=function needs Redis but shares a key";
@@ -15,7 +17,7 @@ async fn a_lock_on_the_same_key_is_reported_whichever_call_is_first() {
             let lines = logged(&format!("name={name:?} payment="));
             let is_advice =
                 |line: &str| line.starts_with(SHARED_KEY) && line.contains(r#"payment="pay""#);
-            assert!(matches!(&*lines, [line] if is_advice(line)), "{lines:?}");
+            assert_matches!(&*lines, [line] if is_advice(line));
         };
 
         let lease = lock(names[0]).acquire().await.unwrap();

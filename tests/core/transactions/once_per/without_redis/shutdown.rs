@@ -2,6 +2,7 @@
 
 use super::*;
 use lock_runtime::OnLost;
+use std::assert_matches;
 
 #[tokio::test]
 async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_ends() {
@@ -14,10 +15,10 @@ async fn a_shutdown_rejects_its_queue_and_waits_for_it_until_the_grace_period_en
             let early = (&mut shutdown).now_or_never();
 
             let error = lock_error(queued.await);
-            assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+            assert_matches!(error, LockError::ShuttingDown { .. });
             if grace.is_zero() {
                 let error = lock_error(running.0.await.unwrap());
-                assert!(matches!(error, LockError::Lost { .. }), "{error}");
+                assert_matches!(error, LockError::Lost { .. });
             } else {
                 assert_eq!(early, None);
                 running.finish().await.unwrap();
@@ -47,7 +48,7 @@ async fn a_call_that_gets_its_turn_just_before_a_shutdown_does_not_start() {
         assert_eq!(bank.locks.shutdown(HOUR).now_or_never(), None);
 
         let error = lock_error(queued.await);
-        assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+        assert_matches!(error, LockError::ShuttingDown { .. });
     })
     .await;
 }
@@ -85,5 +86,5 @@ async fn the_end_of_the_grace_period_rejects_a_nested_call_in_its_queue() {
     let (ended, _) = tokio::join!(nested, locks.shutdown(SECOND / 10));
 
     let error = lock_error(ended.unwrap());
-    assert!(matches!(error, LockError::ShuttingDown { .. }), "{error}");
+    assert_matches!(error, LockError::ShuttingDown { .. });
 }

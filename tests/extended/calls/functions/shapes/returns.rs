@@ -1,5 +1,6 @@
 //! Return types, and all ways to leave a function.
 
+use std::assert_matches;
 use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::io;
@@ -53,10 +54,7 @@ async fn after_an_early_return_the_lock_is_released() -> Outcome<()> {
     let locks = locks();
     assert_eq!(leaves_early(&locks, 0).await?, 0);
     let failed = leaves_early(&locks, 1).await.unwrap_err();
-    assert!(
-        matches!(failed, LockError::NotConfigured { .. }),
-        "{failed}"
-    );
+    assert_matches!(failed, LockError::NotConfigured { .. });
     assert_eq!(leaves_early(&locks, 2).await?, 2);
     Ok(())
 }
@@ -365,10 +363,7 @@ async fn recursion_with_the_same_key_is_an_error() {
     let locks = locks();
     assert_eq!(recursive_with_one_key(0, &locks).await.unwrap(), 0);
     let refused = recursive_with_one_key(1, &locks).await.unwrap_err();
-    assert!(
-        matches!(refused, LockError::AlreadyHeld { .. }),
-        "{refused}"
-    );
+    assert_matches!(refused, LockError::AlreadyHeld { .. });
 }
 
 #[distributed_lock(key = "r", ttl = "8s", manager = locks())]
