@@ -53,7 +53,11 @@ const READ: &str = "SELECT sales FROM seats WHERE id = ANY($1) ORDER BY id";
 const READ_AND_LOCK: &str = "SELECT sales FROM seats WHERE id = ANY($1) ORDER BY id FOR UPDATE";
 
 /// Counts each seat's sales instead of selling out. It writes what it has read, so an overlap would lose a sale.
-async fn sell(tx: &mut PgConnection, read: &str, seats: &BTreeSet<i64>) -> Result<(), Error> {
+async fn sell(
+    tx: &mut PgConnection,
+    read: &'static str,
+    seats: &BTreeSet<i64>,
+) -> Result<(), Error> {
     let seats: Vec<i64> = seats.iter().copied().collect();
     let sales: Vec<i64> = query_scalar(read).bind(&seats).fetch_all(&mut *tx).await?;
     query("UPDATE seats SET sales = read.sales + 1 FROM unnest($1, $2) AS read (id, sales) WHERE seats.id = read.id")

@@ -67,7 +67,12 @@ const CHECKED_WAYS: [(Way, &str); 3] = [
 const READ: &str = "SELECT cents FROM accounts WHERE id = $1";
 const READ_AND_LOCK: &str = "SELECT cents FROM accounts WHERE id = $1 FOR UPDATE";
 
-async fn debit(tx: &mut PgConnection, read: &str, account: i64, id: i64) -> Result<i64, Error> {
+async fn debit(
+    tx: &mut PgConnection,
+    read: &'static str,
+    account: i64,
+    id: i64,
+) -> Result<i64, Error> {
     let read = sqlx::query_scalar(read).bind(account);
     let cents: i64 = read.fetch_one(&mut *tx).await?;
     let write = sqlx::query("UPDATE accounts SET cents = $2 WHERE id = $1");

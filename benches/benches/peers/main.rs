@@ -55,7 +55,7 @@ fn rows(arguments: &[String]) -> Vec<u8> {
         Ok(row) if ROWS.contains(&row) => row,
         _ => panic!("--rows takes some of {ROWS:?}, separated by commas, not {text:?}"),
     };
-    let list = arguments.next().map(String::as_str).unwrap_or_default();
+    let list = arguments.next().map_or_default(String::as_str);
     list.split(',').map(row).collect()
 }
 

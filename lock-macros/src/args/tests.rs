@@ -3,8 +3,6 @@
 #[cfg(all(feature = "cron", feature = "remember"))]
 mod page;
 
-use std::assert_matches;
-
 use super::values::is_true;
 use super::*;
 
@@ -41,16 +39,22 @@ fn reads_every_argument_in_any_order() {
     ];
     let args = read(&arguments.join(", ")).expect("the arguments are valid");
     let options = args.options;
-    assert_matches!(args.keys, Keys::One(_));
-    assert_matches!(args.ttl, Some(Time::Known(ttl, _)) if ttl == Duration::from_secs(3));
-    assert_matches!(options.wait, Wait::AtMost(Time::Known(wait, _)) if wait == Duration::from_secs(2));
-    assert_matches!(options.on_busy, OnBusy::Skip);
-    assert_matches!(options.on_lost, OnLost::Continue(_));
+    assert!(matches!(args.keys, Keys::One(_)));
+    assert!(matches!(args.ttl, Some(Time::Known(ttl, _)) if ttl == Duration::from_secs(3)));
+    assert!(
+        matches!(options.wait, Wait::AtMost(Time::Known(wait, _)) if wait == Duration::from_secs(2))
+    );
+    assert!(matches!(options.on_busy, OnBusy::Skip));
+    assert!(matches!(options.on_lost, OnLost::Continue(_)));
     assert!(options.extend.is_some_and(|extend| is_true(&extend)));
-    assert_matches!(options.max_hold, Some(Time::Known(max, _)) if max == Duration::from_hours(1));
+    assert!(
+        matches!(options.max_hold, Some(Time::Known(max, _)) if max == Duration::from_hours(1))
+    );
     assert!(options.lease.is_some_and(|name| name == "held"));
     assert!(options.fenced.is_some_and(|fenced| is_true(&fenced)));
-    assert_matches!(options.hold_at_least, Some(Time::Known(min, _)) if min == Duration::from_secs(1));
+    assert!(
+        matches!(options.hold_at_least, Some(Time::Known(min, _)) if min == Duration::from_secs(1))
+    );
     assert!(options.manager.is_some());
     assert_eq!(options.name.map(|name| name.value()).as_deref(), Some("n"));
     assert_eq!(options.krate.map(|path| path.segments.len()), Some(2));
@@ -61,28 +65,34 @@ fn a_word_is_not_an_expression() {
     let wait = |value: &str| {
         read(&format!("key = K, ttl = TTL, wait = {value}")).map(|args| args.options.wait)
     };
-    assert_matches!(wait("forever"), Ok(Wait::Forever(_)));
-    assert_matches!(
+    assert!(matches!(wait("forever"), Ok(Wait::Forever(_))));
+    assert!(matches!(
         wait("\"0s\""),
         Ok(Wait::AtMost(Time::Known(Duration::ZERO, _)))
-    );
-    assert_matches!(wait("self.forever"), Ok(Wait::AtMost(Time::Expr(_))));
+    ));
+    assert!(matches!(
+        wait("self.forever"),
+        Ok(Wait::AtMost(Time::Expr(_)))
+    ));
 
     let on_busy = |value: &str| {
         read(&format!("key = K, ttl = TTL, on_busy = {value}")).map(|args| args.options.on_busy)
     };
-    assert_matches!(on_busy("error"), Ok(OnBusy::Error));
-    assert_matches!(on_busy("skip"), Ok(OnBusy::Skip));
-    assert_matches!(on_busy("|busy| Err(busy)"), Ok(OnBusy::Closure(_)));
-    assert_matches!(on_busy("move |_| 8"), Ok(OnBusy::Closure(_)));
-    assert_matches!(on_busy("Err(error)"), Ok(OnBusy::Value(_)));
-    assert_matches!(on_busy("self.skip"), Ok(OnBusy::Value(_)));
+    assert!(matches!(on_busy("error"), Ok(OnBusy::Error)));
+    assert!(matches!(on_busy("skip"), Ok(OnBusy::Skip)));
+    assert!(matches!(
+        on_busy("|busy| Err(busy)"),
+        Ok(OnBusy::Closure(_))
+    ));
+    assert!(matches!(on_busy("move |_| 8"), Ok(OnBusy::Closure(_))));
+    assert!(matches!(on_busy("Err(error)"), Ok(OnBusy::Value(_))));
+    assert!(matches!(on_busy("self.skip"), Ok(OnBusy::Value(_))));
 
     let on_lost = |value: &str| {
         read(&format!("key = K, ttl = TTL, on_lost = {value}")).map(|args| args.options.on_lost)
     };
-    assert_matches!(on_lost("cancel"), Ok(OnLost::Cancel));
-    assert_matches!(on_lost("continue"), Ok(OnLost::Continue(_)));
+    assert!(matches!(on_lost("cancel"), Ok(OnLost::Cancel)));
+    assert!(matches!(on_lost("continue"), Ok(OnLost::Continue(_))));
     for value in [
         "Cancel",
         "self.cancel",
@@ -358,7 +368,10 @@ fn wrong_permits_and_releases_have_one_message() {
         let found = messages(&format!(
             "key = K, ttl = TTL, max_hold = LIMIT, {arguments}"
         ));
-        assert_matches!(&found[..], [one] if one.contains(expected), "{arguments}: {found:?}");
+        assert!(
+            matches!(&found[..], [one] if one.contains(expected)),
+            "{arguments}: {found:?}"
+        );
     }
 }
 
@@ -380,6 +393,9 @@ fn a_wrong_schedule_has_one_message() {
         let found = messages(&format!(
             "key = K, ttl = TTL, max_hold = LIMIT, {arguments}"
         ));
-        assert_matches!(&found[..], [one] if one.contains(expected), "{arguments}: {found:?}");
+        assert!(
+            matches!(&found[..], [one] if one.contains(expected)),
+            "{arguments}: {found:?}"
+        );
     }
 }

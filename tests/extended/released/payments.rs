@@ -111,7 +111,7 @@ mod together {
             assert_eq!(stored, balance.to_string());
 
             // Neither version changes the rows with which the other checks its keys.
-            let live = "SELECT count(DISTINCT owner = 'outline live'), bool_and(position('outline live' IN owner) = 1) \
+            let live = "SELECT count(DISTINCT split_part(encode(key, 'escape'), ' ', 1)), bool_and(owner = 'outline live') \
                         FROM lock_claims_v1 WHERE position('lock-runtime:outline:' IN key) = 1";
             assert_eq!(self.postgres.query(live), "2|t");
         }

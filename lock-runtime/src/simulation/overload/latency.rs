@@ -39,7 +39,7 @@ fn run(mut fleet: Fleet, delay: RangeInclusive<u64>, load: u64) -> Report {
     assert_eq!(report.violations.first(), None);
     assert_fails_safely(&report);
     let afterwards = began_in(&report, &(END + 2 * SECOND..end));
-    assert_ne!(afterwards, [] as [simulation::overload::fleet::Call; 0]);
+    assert_ne!(afterwards.len(), 0);
     assert_eq!(afterwards.iter().find(|call| !call.has_succeeded()), None);
     report
 }

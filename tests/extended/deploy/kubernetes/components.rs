@@ -35,7 +35,7 @@ fn labelled_workloads_get_the_same_variables_and_keep_their_own() {
         }
         let own = variables(web, 0).iter().filter(|it| it["value"] == "mine");
         assert_eq!(own.count(), 2);
-        assert_eq!(variables(web, 1), []);
+        assert_eq!(variables(web, 1), [] as [Value; 0]);
         let mail = rendered.get("Deployment", "mail");
         assert!(variables(mail, 0).is_empty() && pods_labels(mail).is_null());
     }

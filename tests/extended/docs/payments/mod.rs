@@ -33,6 +33,18 @@ async fn assert_retries(backend: &Backend, service: &Service, payments: &[&str])
     }
 }
 
+/// Version 0.4.0 of the recipe computed this id. With any other, a retry across the upgrade would charge again.
+#[tokio::test]
+async fn a_payment_keeps_the_id_that_deployed_services_gave_it() {
+    let backend = Backend::start(1).await;
+    let service = backend.service("axum");
+    let _process = service.start().await;
+
+    assert_retries(&backend, &service, &["2:a1"]).await;
+    let stored = backend.postgres.query("SELECT id FROM payments");
+    assert_eq!(stored, "98220aa292a77a541987c617d2a7a408");
+}
+
 #[tokio::test]
 async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
     let backend = Backend::start(1).await;

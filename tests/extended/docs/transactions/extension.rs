@@ -2,7 +2,6 @@
 
 use crate::transactions::*;
 use lock_runtime::{IdempotencyKey, distributed_lock};
-use std::assert_matches;
 
 include!("extended.rs");
 
@@ -26,12 +25,12 @@ async fn retries_cross_the_versions() {
     };
 
     assert!(old(1).await.unwrap());
-    assert_matches!(
+    assert!(matches!(
         new(1, None, Debited::Paid(false)).await,
         Ok(Debited::Paid(true))
-    );
+    ));
     let reused = new(1, Some(9), Debited::Paid(false)).await.err().unwrap();
-    assert_matches!(reused.downcast(), Ok(LockError::Conflict { .. }));
+    assert!(matches!(reused.downcast(), Ok(LockError::Conflict { .. })));
 
     new(2, None, Debited::Paid(false)).await.unwrap();
     assert!(!old(2).await.unwrap());
@@ -47,7 +46,10 @@ async fn retries_cross_the_versions() {
     .await
     .unwrap();
     let replayed = new(3, None, Debited::Paid(false)).await;
-    assert_matches!(replayed, Ok(Debited::WithBalance { paid: true, .. }));
+    assert!(matches!(
+        replayed,
+        Ok(Debited::WithBalance { paid: true, .. })
+    ));
     let too_early = old(3).await.unwrap_err().downcast();
-    assert_matches!(too_early, Ok(LockError::Unreadable { .. }));
+    assert!(matches!(too_early, Ok(LockError::Unreadable { .. })));
 }

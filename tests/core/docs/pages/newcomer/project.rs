@@ -102,6 +102,13 @@ impl Project {
         fs::remove_file(self.folder.path().join(path)).unwrap();
     }
 
+    /// Lets later programs leave out some of the crates that the page has added.
+    pub(super) fn allow_unused_dependencies(&self) {
+        let manifest = read(&self.folder.path().join("Cargo.toml"));
+        let lints = "\n[lints.cargo]\nunused_dependencies = \"allow\"\n";
+        self.write("Cargo.toml", &(manifest + lints));
+    }
+
     /// Builds this `main.rs`, which must have no warning.
     pub(super) fn build(&self, source: &str) {
         self.write("src/main.rs", source);

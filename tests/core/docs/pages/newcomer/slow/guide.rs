@@ -17,6 +17,7 @@ async fn the_guides_service_runs_and_its_tests_pass() {
     let postgres = Postgres::start();
 
     assert_main_finishes_its_job(&project, &postgres).await;
+    project.allow_unused_dependencies();
     assert_threads_end_with_the_grace_period(&project).await;
     super::rollouts::assert_edits_halt_the_rollout(&project).await;
     assert_tests_pass(&project, &postgres);
