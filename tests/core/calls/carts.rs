@@ -156,3 +156,20 @@ async fn no_log_line_lists_more_than_a_few_keys() {
     assert!(log.contains("seat:3 and 996 more"), "{log}");
     assert!(log.matches("seat:").count() < 40, "{log}");
 }
+
+#[tokio::test]
+async fn a_branch_takes_format_a_plain_literal_or_a_constant_with_braces() {
+    const TAGGED: &str = "{shop}:all";
+
+    #[distributed_lock(keys = [
+        if is_guest { format!("session:{id}") } else { format!("user:{id}") },
+        if is_guest { "guests" } else { TAGGED },
+    ])]
+    async fn visit(is_guest: bool, id: u8) -> Held {
+        held().await
+    }
+
+    let keys = async |is_guest| manager().scope(visit(is_guest, 7)).await.unwrap();
+    assert_eq!(keys(true).await, ["guests", "session:7"]);
+    assert_eq!(keys(false).await, ["user:7", TAGGED]);
+}
