@@ -173,3 +173,16 @@ async fn a_branch_takes_format_a_plain_literal_or_a_constant_with_braces() {
     assert_eq!(keys(true).await, ["guests", "session:7"]);
     assert_eq!(keys(false).await, ["user:7", TAGGED]);
 }
+
+#[tokio::test]
+#[forbid(for_loops_over_fallibles)]
+async fn a_loop_over_an_option_is_an_optional_key() {
+    #[distributed_lock(keys = ["user", for code in &coupon { "coupon:{code}" }, for id in gift { "gift:{id}" }])]
+    async fn order(coupon: Option<String>, gift: Option<u8>) -> Held {
+        held().await
+    }
+
+    let both = manager().scope(order(Some("a".into()), Some(2))).await;
+    assert_eq!(both.unwrap(), ["coupon:a", "gift:2", "user"]);
+    assert_eq!(manager().scope(order(None, None)).await.unwrap(), ["user"]);
+}
