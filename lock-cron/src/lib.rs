@@ -8,6 +8,9 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 const FORMAT_HINT: &str = "write minute, hour, day, month and weekday, as in \"0 3 * * *\"";
 
+const NO_YEAR: &str =
+    "it ends with a year, but a schedule has no year; remove it, and let the job check the year";
+
 const USE_NAMES: &str = "Quartz counts Sunday as 1, and crontab as 0; write names, as in MON-FRI";
 
 struct Field {
@@ -147,7 +150,7 @@ fn nickname(name: &str) -> Result<String, String> {
     }
 }
 
-/// Returns a more specific error if five valid fields are followed by an AWS-style year, a command or a comment.
+/// Returns a more specific error if five valid fields are followed by a year, a command or a comment.
 fn trailing_text_error(words: &[&str]) -> Option<&'static str> {
     let (schedule, rest) = words.split_at_checked(5)?;
     translate_fields(schedule).ok()?;
@@ -158,6 +161,7 @@ fn trailing_text_error(words: &[&str]) -> Option<&'static str> {
         word.starts_with(|c: char| "#/.~$".contains(c) || c.is_ascii_lowercase()) && !is_weekday
     };
     match rest {
+        [year] if year.bytes().take_while(u8::is_ascii_digit).count() == 4 => Some(NO_YEAR),
         // The six-field format of AWS ends with a year and has no seconds field.
         [year] if schedule[4] == "?" || schedule[2] == "?" && *year == "*" => {
             Some("it ends with a year, but with six fields the second is first; remove the year")
@@ -172,11 +176,7 @@ fn trailing_text_error(words: &[&str]) -> Option<&'static str> {
 fn translate_fields(words: &[&str]) -> Result<String, String> {
     let (words, has_year) = match words {
         [fields @ .., "*"] if fields.len() == 6 => (fields, true),
-        [_, _, _, _, _, _, year] => {
-            return Err(format!(
-                "the year is {year:?}, but a schedule has no end; remove it, and let the job check the year"
-            ));
-        }
+        [_, _, _, _, _, _, _] => return Err(NO_YEAR.to_owned()),
         _ if matches!(words.len(), 5 | 6) => (words, false),
         _ => {
             return Err(format!(

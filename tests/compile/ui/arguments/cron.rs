@@ -10,6 +10,9 @@ async fn never_due() {}
 #[distributed_lock(key = "report", ttl = "30s", cron = "0 0 3 * * * 2030", max_hold = "30d")]
 async fn year() {}
 
+#[distributed_lock(key = "report", ttl = "30s", cron = "30 14 25 11 * 2025", max_hold = "30d")]
+async fn year_after_five_fields() {}
+
 #[distributed_lock(key = "report", ttl = "30s", cron = "5m", max_hold = "30d")]
 async fn period() {}
 
