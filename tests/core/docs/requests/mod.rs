@@ -267,3 +267,47 @@ async fn a_body_arrives_whole_or_gets_413() {
     let status = send(limit + 1).await.status();
     assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
 }
+
+#[tokio::test]
+async fn the_limit_of_the_application_still_applies_and_a_route_cannot_exceed_the_middlewares() {
+    let status = async |app: Router, size| {
+        let request = Request::post("/").body(Body::from(vec![7; size]));
+        app.oneshot(request.unwrap()).await.unwrap().status()
+    };
+
+    let small = echo().layer(DefaultBodyLimit::max(16 << 10));
+    assert_eq!(status(small.clone(), 16 << 10).await, StatusCode::OK);
+    assert_eq!(status(small, 1 << 20).await, StatusCode::PAYLOAD_TOO_LARGE);
+
+    let upload = post(async |_: Bytes| ()).layer(DefaultBodyLimit::disable());
+    let unlimited = finish_requests(Router::new().route("/", upload), LockManager::in_memory());
+    let unlimited = unlimited.layer(DefaultBodyLimit::disable());
+    let too_large = status(unlimited, MAX_BODY_BYTES + 1).await;
+    assert_eq!(too_large, StatusCode::PAYLOAD_TOO_LARGE);
+}
+
+#[tokio::test]
+async fn a_whole_request_runs_although_its_client_closes_at_once() {
+    const SIZE: usize = 20_000;
+
+    let runs = Arc::new(AtomicU8::new(0));
+    let count = async |State(runs): State<Arc<AtomicU8>>, body: Bytes| {
+        runs.fetch_add(u8::from(body.len() == SIZE), SeqCst);
+    };
+    let routes = Router::new().route("/", post(count));
+    let app = finish_requests(
+        routes.with_state(Arc::clone(&runs)),
+        LockManager::in_memory(),
+    );
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    let head = format!("POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: {SIZE}\r\n\r\n");
+    let request = head + &"7".repeat(SIZE);
+    for _ in 0..20 {
+        let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
+        client.write_all(request.as_bytes()).await.unwrap();
+    }
+    eventually(DEADLINE, "all requests run", || runs.load(SeqCst) == 20).await;
+}
