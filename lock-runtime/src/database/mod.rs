@@ -20,6 +20,7 @@ pub(crate) mod health;
 pub(crate) mod limits;
 pub(crate) mod locked_row;
 pub(crate) mod outlines;
+mod pool_watch;
 pub(crate) mod receipt;
 #[cfg(feature = "remember")]
 pub(crate) mod results;
@@ -33,6 +34,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::util::fmt::{Escaped, shortened};
+use pool_watch::PoolWatch;
 
 /// A PostgreSQL or SQLite connection pool.
 ///
@@ -54,6 +56,12 @@ pub trait Database: Sync {
     #[doc(hidden)]
     fn __pool_address(&self) -> Option<usize> {
         None
+    }
+
+    /// Starts watching for the end of this pool, so that a later one at its address is not mistaken for it.
+    #[doc(hidden)]
+    fn __watch(&self) -> PoolWatch {
+        PoolWatch::new(|| false)
     }
 }
 
@@ -130,6 +138,10 @@ impl<D: Database> Database for &D {
         D::__pool_address(self)
     }
 
+    fn __watch(&self) -> PoolWatch {
+        D::__watch(self)
+    }
+
     fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send {
         D::connect(self)
     }
@@ -141,6 +153,10 @@ impl<D: Database + Send> Database for Arc<D> {
 
     fn __pool_address(&self) -> Option<usize> {
         D::__pool_address(self).or(Some(Arc::as_ptr(self).addr()))
+    }
+
+    fn __watch(&self) -> PoolWatch {
+        D::__watch(self)
     }
 
     fn connect(&self) -> impl Future<Output = Result<Self::Session, DatabaseError>> + Send {

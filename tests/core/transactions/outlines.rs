@@ -68,7 +68,8 @@ async fn a_first_call_writes_a_row_that_never_expires_even_if_it_rolls_back() {
     let reserved = locks.lock("lock-runtime:outline:a").acquire().await;
     assert_matches!(reserved, Err(LockError::InvalidKey { .. }));
 
-    // The manager remembers its acceptance, so it does not write the row again.
+    // The manager remembers its acceptance, even with rotated credentials, so it does not write the row again.
+    db.set_connect_options(options(&postgres));
     postgres.query("DELETE FROM lock_claims_v1 WHERE position('bank::pay' IN key) > 0");
     locks.scope(pay(&db, 2)).await.unwrap();
     assert_eq!(postgres.query(OUTLINES), "");

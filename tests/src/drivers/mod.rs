@@ -12,6 +12,7 @@ pub mod rule;
 mod safe_defaults;
 pub mod standby;
 mod startup;
+pub mod tenants;
 
 use crate::Postgres;
 use futures_util::future::BoxFuture;

@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::ROLLBACK_TIMEOUT;
-use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
+use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, SharedDatabase};
 
 /// A connection checked out from a bb8 or deadpool pool.
 pub trait PoolConnection: DerefMut<Target = AsyncPgConnection> + Send + 'static {
@@ -241,6 +241,11 @@ impl Database for deadpool::Pool<AsyncPgConnection> {
 
     fn __pool_address(&self) -> Option<usize> {
         Some(std::ptr::from_ref(self.manager()).addr())
+    }
+
+    fn __watch(&self) -> PoolWatch {
+        let pool = self.weak();
+        PoolWatch::new(move || pool.upgrade().is_none())
     }
 
     async fn connect(&self) -> Result<Self::Session, DatabaseError> {

@@ -12,7 +12,7 @@ use sqlx_core_09::rt::{spawn, timeout};
 
 use super::{ROLLBACK_TIMEOUT, client_error};
 use crate::database::limits::{pool_timeout_error, wait_with_requeue};
-use crate::database::{Database, DatabaseError, Dialect, Session, SharedDatabase};
+use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, SharedDatabase};
 
 #[derive(Debug)]
 pub struct SeaSession {
@@ -20,24 +20,32 @@ pub struct SeaSession {
     is_discarded: bool,
 }
 
+fn is_postgres_pool(database: &DatabaseConnection) -> bool {
+    matches!(
+        database.inner,
+        DatabaseConnectionType::SqlxPostgresPoolConnection(_)
+    )
+}
+
 #[diagnostic::do_not_recommend]
 impl Database for DatabaseConnection {
     type Session = SeaSession;
 
     fn __pool_address(&self) -> Option<usize> {
-        let is_postgres = matches!(
-            self.inner,
-            DatabaseConnectionType::SqlxPostgresPoolConnection(_)
-        );
-        is_postgres
+        is_postgres_pool(self)
             .then(|| std::ptr::from_ref(self.get_postgres_connection_pool().options()).addr())
     }
 
+    fn __watch(&self) -> PoolWatch {
+        if is_postgres_pool(self) {
+            PoolWatch::until(self.get_postgres_connection_pool().close_event())
+        } else {
+            PoolWatch::new(|| true)
+        }
+    }
+
     async fn connect(&self) -> Result<SeaSession, DatabaseError> {
-        if !matches!(
-            self.inner,
-            DatabaseConnectionType::SqlxPostgresPoolConnection(_)
-        ) {
+        if !is_postgres_pool(self) {
             return Err(DatabaseError::new(
                 Some("0A000"),
                 "with SeaORM, only a pool for PostgreSQL is supported",

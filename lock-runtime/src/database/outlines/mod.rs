@@ -21,7 +21,7 @@ use super::limits::{Limits, RowWait};
 use super::retry::TableLock;
 use super::table::MAX_RETRIES;
 use super::tries::{FirstStatements, open};
-use super::{Database, DatabaseError, Session};
+use super::{Database, DatabaseError, PoolWatch, Session};
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::quorum::Quorum;
@@ -38,7 +38,14 @@ type Verdict = OnceCell<Option<Refusal>>;
 pub(crate) struct KeyCheck {
     /// Whether the manager is installed or comes from `from_env`. Any other may have a second prefix on purpose.
     pub(crate) is_of_process: AtomicBool,
-    by_pool: Mutex<HashMap<Option<usize>, Arc<Verdict>>>,
+    by_pool: Mutex<HashMap<Option<usize>, KnownPool>>,
+}
+
+/// A verdict, which ends with its pool.
+#[derive(Debug)]
+struct KnownPool {
+    verdict: Arc<Verdict>,
+    watch: PoolWatch,
 }
 
 impl KeyCheck {
@@ -47,9 +54,9 @@ impl KeyCheck {
         &self,
         session: &mut impl Session,
         quorum: &Quorum,
-        pool: Option<usize>,
+        database: &impl Database,
     ) -> Result<(), DatabaseError> {
-        self.by_pool.locked().remove(&pool);
+        self.by_pool.locked().remove(&database.__pool_address());
         let mut retries = 0..MAX_RETRIES;
         let refusal = loop {
             let error = match compare(session, quorum, true).await {
@@ -73,7 +80,7 @@ impl KeyCheck {
             return Err(DatabaseError::new(Some("55000"), &refusal.reason));
         }
         // If a call has compared in the meantime, its verdict is as recent as this one.
-        drop(self.verdict(pool).set(refusal));
+        drop(self.verdict(database).set(refusal));
         Ok(())
     }
 
@@ -89,7 +96,7 @@ impl KeyCheck {
             return Ok(());
         };
 
-        let verdict = self.verdict(database.__pool_address());
+        let verdict = self.verdict(database);
         if !verdict.initialized() {
             let first_call = FirstCall {
                 quorum,
@@ -106,12 +113,21 @@ impl KeyCheck {
         refusal.map_or(Ok(()), |it| Err(refused(key, it.reason.clone())))
     }
 
-    fn verdict(&self, pool: Option<usize>) -> Arc<Verdict> {
+    fn verdict(&self, database: &impl Database) -> Arc<Verdict> {
         let mut by_pool = self.by_pool.locked();
         if by_pool.len() > MAX_POOLS {
             by_pool.clear();
         }
-        Arc::clone(by_pool.entry(pool).or_default())
+
+        let new = || KnownPool {
+            verdict: Arc::default(),
+            watch: database.__watch(),
+        };
+        let pool = by_pool.entry(database.__pool_address()).or_insert_with(new);
+        if pool.watch.has_ended() {
+            *pool = new();
+        }
+        Arc::clone(&pool.verdict)
     }
 }
 

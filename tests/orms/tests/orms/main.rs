@@ -133,3 +133,11 @@ async fn pools_are_tracked_separately() {
     check::<SeaOrm>().await;
     check::<Deadpool>().await;
 }
+
+#[tokio::test]
+async fn each_new_pool_is_compared() {
+    use lock_tests::drivers::tenants::each_new_pool_is_compared_and_no_connection_stays_open as check;
+
+    Box::pin(check::<SeaOrm>()).await;
+    Box::pin(check::<Deadpool>()).await;
+}
