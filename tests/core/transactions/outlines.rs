@@ -3,7 +3,7 @@
 use super::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
-use lock_tests::{Fleet, logs};
+use lock_tests::{DEADLINE, Fleet, eventually, logs};
 use sqlx::postgres::PgConnectOptions;
 use std::assert_matches;
 
@@ -96,6 +96,36 @@ async fn first_calls_succeed_in_a_crowd_with_few_privileges_and_beside_a_locked_
     );
     lock.execute(&mut *stalled).await.unwrap();
     locks.scope(pay(&pools[2], 81)).await.unwrap();
+}
+
+/// `CREATE INDEX` takes the same lock.
+#[tokio::test]
+async fn first_calls_wait_for_a_locked_table_and_then_record_the_keys() {
+    logs::capture();
+    for calls_create_table in [false, true] {
+        let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
+        let locks = fleet.patient_manager().await;
+        let mut migration = db.begin().await.unwrap();
+        let lock = sqlx::raw_sql("LOCK lock_claims_v1 IN SHARE MODE");
+        lock.execute(&mut *migration).await.unwrap();
+        if calls_create_table {
+            locks.scope(create_table(&db)).await.unwrap();
+        }
+
+        let timeouts = || postgres.log().matches("due to lock timeout").count();
+        let before = timeouts();
+        let calls = join_all((1..=20).map(|id| locks.scope(pay(&db, id))));
+        let (paid, ()) = tokio::join!(calls, async {
+            eventually(DEADLINE, "a call has waited", || timeouts() > before).await;
+            migration.rollback().await.unwrap();
+        });
+        assert!(paid.iter().all(Result::is_ok), "{paid:?}");
+        assert_eq!(warnings("cannot record"), 0);
+
+        postgres.query(EDIT);
+        let error = restart(&fleet, &db).await.unwrap_err();
+        assert!(error.contains("has lost the key `former:*`"), "{error}");
+    }
 }
 
 #[tokio::test]

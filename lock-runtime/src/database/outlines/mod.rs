@@ -27,7 +27,7 @@ use crate::lease::LeaseInner;
 use crate::quorum::Quorum;
 use crate::telemetry::log;
 use crate::util::mutex::Locked;
-use program::{Refusal, compare};
+use program::{Compared, Refusal, compare};
 
 const MAX_POOLS: usize = 4096;
 
@@ -60,7 +60,9 @@ impl KeyCheck {
         let mut retries = 0..MAX_RETRIES;
         let refusal = loop {
             let error = match compare(session, quorum, true).await {
-                Ok(refusal) => break refusal,
+                Ok(Compared::Done(refusal)) => break refusal,
+                // Without a verdict, the first call compares again.
+                Ok(Compared::TableLocked(_)) => return session.rollback().await,
                 Err(error) => error,
             };
             drop(session.rollback().await);
@@ -147,7 +149,12 @@ impl FirstStatements for FirstCall<'_> {
         _: &mut TableLock,
         _: RowWait,
     ) -> Result<(), DatabaseError> {
-        let compared = compare(session, self.quorum, self.with_prefix);
+        let compared = async {
+            match compare(session, self.quorum, self.with_prefix).await? {
+                Compared::Done(refusal) => Ok(refusal),
+                Compared::TableLocked(error) => Err(error),
+            }
+        };
         self.verdict.get_or_try_init(|| compared).await.map(drop)
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::known::{self, Known, Units};
+use super::known::{self, Changes, Known, Units};
+use crate::database::failure::Cause;
+use crate::database::retry::TableLock;
 use crate::database::{DatabaseError, Session};
 use crate::quorum::Quorum;
 use crate::registry::{self, Registered};
@@ -14,6 +16,13 @@ pub(super) struct Refusal {
     pub(super) outlines: BTreeSet<&'static str>,
     pub(super) reason: String,
     pub(super) stops_startup: bool,
+}
+
+pub(super) enum Compared {
+    Done(Option<Refusal>),
+    /// Nothing is refused, but the keys are not recorded, because the whole table is locked against writes. The
+    /// transaction still needs its rollback.
+    TableLocked(DatabaseError),
 }
 
 /// The functions that write records to a table, and the manager with which they are checked.
@@ -28,14 +37,14 @@ pub(super) async fn compare(
     session: &mut impl Session,
     quorum: &Quorum,
     with_prefix: bool,
-) -> Result<Option<Refusal>, DatabaseError> {
+) -> Result<Compared, DatabaseError> {
     let program = Program {
         quorum,
         outlines: registry::functions().map(|it| it.outline).collect(),
         units: registry::functions().map(Registered::unit).collect(),
     };
     if program.outlines.is_empty() {
-        return Ok(None);
+        return Ok(Compared::Done(None));
     }
 
     let begin = session.dialect().statements(1).begin_sweep;
@@ -52,9 +61,28 @@ pub(super) async fn compare(
 
     if refusal.is_some() {
         session.rollback().await?;
-    } else if let Err(error) = known::commit(session, &changes).await {
+        return Ok(Compared::Done(refusal));
+    }
+    Ok(record(session, &changes).await)
+}
+
+/// A locked table stops the payments too, so they can wait for it. Any other failure, such as a locked row, need not
+/// affect them, and only causes a warning.
+async fn record(session: &mut impl Session, changes: &Changes) -> Compared {
+    let table_lock = if changes.is_empty() {
+        Ok(())
+    } else {
+        TableLock::Suspected.check(session).await
+    };
+    let written = match table_lock {
+        Ok(()) => known::commit(session, changes).await,
+        Err(error) if Cause::of(&error) == Cause::Locked => return Compared::TableLocked(error),
+        Err(error) => Err(error),
+    };
+
+    if let Err(error) = written {
         drop(session.rollback().await);
         log!(warn, %error, "cannot record this build's keys, so an edit of a new one would go unnoticed");
     }
-    Ok(refusal)
+    Compared::Done(None)
 }
