@@ -43,6 +43,8 @@ struct Service {
     /// How many milliseconds each replica's clock is ahead.
     clocks: &'static [u64],
     is_for_tests: bool,
+    /// How long the run for the first due time takes.
+    first_run: Duration,
     outcome: Result<(), ()>,
 }
 
@@ -53,6 +55,7 @@ const SERVICE: Service = Service {
     other_jobs: 0,
     clocks: &[50, 5, 0],
     is_for_tests: false,
+    first_run: Duration::ZERO,
     outcome: Ok(()),
 };
 
@@ -88,6 +91,9 @@ impl Service {
                         delay: span(due, clock.now()),
                     };
                     ran.send(run).expect("the test listens");
+                    if due == midnight && !self.first_run.is_zero() {
+                        sleep(self.first_run).await;
+                    }
                     self.outcome
                 });
                 let others = others.iter().map(|job| job.clone().run(async |_| ()));
@@ -187,5 +193,21 @@ async fn a_replica_whose_run_has_failed_goes_last() {
                 "{attempts}: {earliest}"
             );
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_attempt_that_fails_after_the_next_due_time_does_not_skip_it() {
+    for first_run_ms in [59_900, 60_100, 90_000, 119_000, 119_900] {
+        let service = Service {
+            attempts: 1,
+            clocks: &[0],
+            first_run: Duration::from_millis(first_run_ms),
+            outcome: Err(()),
+            ..SERVICE
+        };
+        let runs = service.run_for(150 * SECOND).await;
+        let expected = [Duration::ZERO, MINUTE, 2 * MINUTE];
+        assert_eq!(due_times(&runs), expected, "{first_run_ms}");
     }
 }
