@@ -29,7 +29,9 @@ impl Guard {
         } else {
             lease.end_run(BodyEnd::Cancelled);
             count_cancellation(lease);
-            if is_unexpected(lease)
+            if was_spared_by_shutdown(lease) {
+                log_end_after_shutdown(lease);
+            } else if is_unexpected(lease)
                 && let Some(left_out) = may_log(lease, CANCELLED)
             {
                 log!(
@@ -40,6 +42,24 @@ impl Guard {
                 );
             }
         }
+    }
+}
+
+/// Whether a shutdown's grace period has ended without stopping the body, as after its point of no return, or with
+/// `on_lost = continue`.
+fn was_spared_by_shutdown(lease: &LeaseInner) -> bool {
+    lease.quorum.lifecycle.is_stopped() && lease.stop_reason(lease).is_none()
+}
+
+fn log_end_after_shutdown(lease: &LeaseInner) {
+    let name = lease.options.name;
+    if let Some(left_out) = CALL_LINES.may_log(name, "outlasted the grace period") {
+        log_or_print!(
+            error,
+            name,
+            left_out,
+            "function stopped halfway, because it outlasted the grace period of the shutdown; check its work, and lengthen the grace period"
+        );
     }
 }
 
@@ -97,20 +117,26 @@ fn count_cancellation(lease: &LeaseInner) {
 /// Reports a body or commit whose task was dropped by its runtime.
 pub(super) fn report_runtime_end(lease: &LeaseInner) {
     // A shutdown has already reported the work that it has cut off.
-    if lease.quorum.lifecycle.is_stopped() && lease.stop_reason(lease).is_some() {
+    let has_shut_down = lease.quorum.lifecycle.is_stopped();
+    if has_shut_down && !was_spared_by_shutdown(lease) {
         return;
     }
     match lease.run.ended.get().map(|end| end.body) {
         // Only the release was left, which does not depend on the task.
         Some(BodyEnd::Returned | BodyEnd::Lost) => return,
-        // Dropping the body has counted it.
+        // Dropping the body has counted it, and has logged it after a shutdown.
         Some(BodyEnd::Cancelled) => {}
         // The task was committing or had not started, or the runtime is dropped by a thread that panics.
-        None | Some(BodyEnd::Panicked) => count_cancellation(lease),
+        None | Some(BodyEnd::Panicked) => {
+            count_cancellation(lease);
+            if has_shut_down {
+                log_end_after_shutdown(lease);
+            }
+        }
     }
     lease.quorum.counters.failed_without_caller.add();
     let name = lease.options.name;
-    if let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
+    if !has_shut_down && let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
         log_or_print!(
             error,
             name,

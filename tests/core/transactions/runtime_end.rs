@@ -122,17 +122,42 @@ fn other_endings_are_not_reported() {
 
 #[test]
 fn a_body_that_a_shutdown_has_let_continue_is_reported() {
+    #[distributed_lock(key = "charge", remember = "1h", request = (), lease = lease)]
+    async fn past_its_point() -> Result<(), LockError> {
+        lease.point_of_no_return().await?;
+        pending().await
+    }
+
+    #[distributed_lock(key = "export", on_lost = continue, on_busy = skip)]
+    async fn in_its_caller() {
+        pending::<()>().await;
+    }
+
+    #[distributed_lock(key = "import", on_lost = continue, on_cancel = finish, on_busy = skip)]
+    async fn in_its_task() {
+        pending::<()>().await;
+    }
+
     logs::capture();
     let runtime = paused_runtime();
     runtime.block_on(async {
         let locks = alone();
-        let persistent = locks.lock("k").on_lost(lock_runtime::OnLost::Continue);
-        tokio::spawn(persistent.finish_on_cancel().run(|_| pending::<()>()));
+        tokio::spawn(locks.scope(past_its_point()));
+        tokio::spawn(locks.scope(in_its_caller()));
+        tokio::spawn(locks.scope(in_its_task()));
         sleep(SECOND).await;
-        assert_eq!(locks.shutdown(SECOND).await.stopped, 1);
+        assert_eq!(locks.shutdown(SECOND).await.stopped, 3);
     });
+    assert_eq!(reports(), [""; 0]);
+
     drop(runtime);
-    assert_eq!(reports().len(), 1);
+    let lines = reports();
+    assert_eq!(lines.len(), 3, "{lines:?}");
+    for name in ["past_its_point", "in_its_caller", "in_its_task"] {
+        let parts = ["ERROR", name, "outlasted the grace period"];
+        let has_parts = |line: &String| parts.iter().all(|part| line.contains(part));
+        assert!(lines.iter().any(has_parts), "{name}: {lines:?}");
+    }
 }
 
 #[test]
