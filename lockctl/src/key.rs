@@ -1,12 +1,15 @@
 //! Checks a lock key from the command line.
 
+use lock_runtime::__private::Escaped;
+
 use crate::exit::warn;
 
 /// Warns about surrounding whitespace and control characters, which often come from a paste or a file with CRLF.
 pub(crate) fn warn_of_invisible_characters(key: &str) {
     if !key.trim().is_empty() && (key.trim() != key || key.contains(char::is_control)) {
         warn(&format!(
-            "the key {key:?} has invisible characters, so it names a different lock than the key without them"
+            "the key \"{}\" has invisible characters, so it names a different lock than the key without them",
+            Escaped(key)
         ));
     }
 }
@@ -26,7 +29,7 @@ pub(crate) fn warn_of_escapes(key: &str) {
     ));
 }
 
-/// Reverses [`Escaped`](lock_runtime::__private::Escaped). Returns `None` if a backslash begins none of its escapes.
+/// Reverses [`Escaped`]. Returns `None` if a backslash begins none of its escapes.
 fn unescaped(mut rest: &str) -> Option<String> {
     let mut key = String::new();
     while let Some((before, escape)) = rest.split_once('\\') {

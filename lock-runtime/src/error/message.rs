@@ -224,8 +224,8 @@ impl fmt::Display for TruncatedKey<'_> {
         const MAX_CHARS: usize = 64;
         let key = self.0.as_str();
         match key.char_indices().nth(MAX_CHARS) {
-            Some((end, _)) => write!(f, "{:?}…", &key[..end]),
-            None => write!(f, "{key:?}"),
+            Some((end, _)) => write!(f, "\"{}\"…", Escaped(&key[..end])),
+            None => write!(f, "\"{}\"", Escaped(key)),
         }
     }
 }

@@ -225,3 +225,13 @@ async fn a_semaphore_costs_only_the_commands_for_its_permits_in_use() {
         assert_eq!(indexes, [1, 700], "{lock}");
     }
 }
+
+#[test]
+fn a_message_about_a_wrong_key_escapes_only_what_is_invisible() {
+    let site = Site::start(1);
+    let (_, warning) = site.assert("lockctl inspect 'कुमार\r'", 0);
+    assert!(warning.contains(r#"the key "कुमार\r" has"#), "{warning}");
+
+    let (_, error) = site.assert(&format!("lockctl inspect कुमार{}", "a".repeat(2000)), 64);
+    assert!(error.contains(r#"invalid lock key "कुमारa"#), "{error}");
+}

@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use lock_runtime::{LockManager, distributed_lock};
 
+/// 1 January 2030 is 21,915 days after 1 January 1970.
 const YEAR_2030: Duration = Duration::from_hours(21_915 * 24);
 
 #[derive(Default)]
