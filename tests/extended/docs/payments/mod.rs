@@ -41,7 +41,9 @@ async fn a_payment_keeps_the_id_that_deployed_services_gave_it() {
     let _process = service.start().await;
 
     assert_retries(&backend, &service, &["2:a1"]).await;
-    let stored = backend.postgres.query("SELECT id FROM payments");
+    let stored = backend
+        .postgres
+        .query("SELECT id FROM payments WHERE customer = 2");
     assert_eq!(stored, "98220aa292a77a541987c617d2a7a408");
 }
 
