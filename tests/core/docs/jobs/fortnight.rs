@@ -2,7 +2,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use lock_runtime::distributed_lock;
 
-/// The start of a week with a run: Monday, 30 December 2024, which is 20,087 days after 1 January 1970.
+/// The start of a week with a run: Monday, 30 December 2024.
+/// That is 20,087 days after 1 January 1970.
 const FIRST_WEEK: Duration = Duration::from_hours(20_087 * 24);
 const SECONDS_PER_WEEK: u64 = 7 * 24 * 3600;
 
