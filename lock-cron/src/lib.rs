@@ -161,7 +161,7 @@ fn trailing_text_error(words: &[&str]) -> Option<&'static str> {
         word.starts_with(|c: char| "#/.~$".contains(c) || c.is_ascii_lowercase()) && !is_weekday
     };
     match rest {
-        [year] if year.bytes().take_while(u8::is_ascii_digit).count() == 4 => Some(NO_YEAR),
+        [year] if starts_with_year(year) => Some(NO_YEAR),
         // The six-field format of AWS ends with a year and has no seconds field.
         [year] if schedule[4] == "?" || schedule[2] == "?" && *year == "*" => {
             Some("it ends with a year, but with six fields the second is first; remove the year")
@@ -173,10 +173,14 @@ fn trailing_text_error(words: &[&str]) -> Option<&'static str> {
     }
 }
 
+fn starts_with_year(word: &str) -> bool {
+    word.bytes().take_while(u8::is_ascii_digit).count() == 4
+}
+
 fn translate_fields(words: &[&str]) -> Result<String, String> {
     let (words, has_year) = match words {
         [fields @ .., "*"] if fields.len() == 6 => (fields, true),
-        [_, _, _, _, _, _, _] => return Err(NO_YEAR.to_owned()),
+        [_, _, _, _, _, _, year] if starts_with_year(year) => return Err(NO_YEAR.to_owned()),
         _ if matches!(words.len(), 5 | 6) => (words, false),
         _ => {
             return Err(format!(

@@ -3,14 +3,12 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::ext::IdentExt;
-use syn::spanned::Spanned;
 use syn::{Error, Expr, ExprForLoop, Ident, Pat, Result, Stmt};
 
 use super::template::{Piece, split};
 use super::{Key, string_literal, template};
 use crate::groups::words;
 use crate::params;
-use crate::span::{generated_at, moved_to};
 
 const EXAMPLE: &str = "as in `for seat in &seats { \"seat:{seat}\" }`";
 
@@ -65,12 +63,8 @@ impl Each {
     /// Generates a loop that runs `add` for each item. It ends at the limit, because a client's range can be endless.
     pub(super) fn repeat(&self, add: &TokenStream, krate: &TokenStream) -> TokenStream {
         let Self { item, items, .. } = self;
-        // The compiler warns of a loop directly over an `Option`, and advises an `if let`, which cannot be a key.
-        let at = items.span();
-        let krate = moved_to(at, krate);
-        let items = quote_spanned!(generated_at(at)=> #krate::__private::core::iter::IntoIterator::into_iter(#items));
         quote_spanned! {Span::mixed_site()=>
-            for #item in #items {
+            for #item in #krate::__private::KeyList::iterate(#items) {
                 #add
                 if __lock_list.is_too_long() {
                     break;

@@ -17,6 +17,12 @@ const MAX_SHOWN: usize = 4;
 pub struct KeyList(Vec<LockKey>);
 
 impl KeyList {
+    /// Starts a loop in `keys`. The compiler warns of a loop directly over an `Option`, and advises an `if let`, which
+    /// cannot be a key.
+    pub fn iterate<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+        items.into_iter()
+    }
+
     /// Adds a key, even if it is a duplicate.
     pub fn push(&mut self, key: LockKey) {
         self.0.push(key);

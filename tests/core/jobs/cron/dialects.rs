@@ -102,6 +102,7 @@ fn any_other_expression_gets_its_cause_and_a_fix() {
         ("0 5 * * * Europe/Amsterdam", "time zone", "to `zone`"),
         ("0 0 5 * * * utc", "time zone", "`--zone`"),
         ("@daily America/New_York", "time zone", "to `zone`"),
+        ("0 0 3 * * MON FRI", "not 7", "write minute"),
         ("0 3 * *", "not 4", "write minute"),
         ("0 3 * * * /bin/backup", "text follows", "remove"),
         ("0 3 * * * root backup", "text follows", "remove"),
