@@ -112,6 +112,7 @@ fn env_prefix(is_from_env: bool) -> &'static str {
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a lock manager is already installed: call install() once, before the first guarded call; \
-     in tests, give each test its own manager with `LockManager::in_memory_all_due().scope(…)` instead"
+     in tests, give each test its own manager with `LockManager::in_memory_all_due().scope(…)` instead, \
+     and if they start a server, see docs/guide/locks.md#test-a-real-server"
 )]
 pub struct AlreadyInstalled;

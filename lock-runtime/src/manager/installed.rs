@@ -127,7 +127,8 @@ pub fn installed() -> Result<LockManager, LockError> {
             reason: match error {
                 ConfigError::NoNodes => {
                     "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
-                     `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too"
+                     `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
+                     server, see docs/guide/locks.md#test-a-real-server"
                         .into()
                 }
                 error @ ConfigError::SharedTemplate { .. } => error.to_string().into(),

@@ -2,5 +2,6 @@
 
 mod jobs;
 mod payments;
+mod real_servers;
 mod slow_api;
 mod transactions;
