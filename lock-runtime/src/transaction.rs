@@ -8,8 +8,8 @@
 //! [`create_table`] creates.
 //!
 //! The `sqlx-08` and `sqlx-09` features implement [`Database`] for that version's `PgPool`, `SqlitePool` and `AnyPool`.
-//! For PostgreSQL, `sea-orm-2` adds `SeaORM`'s `DatabaseConnection`, and `diesel-async-010` adds the diesel-async
-//! pools.
+//! For PostgreSQL, `deadpool-postgres-015` adds that crate's `Pool`, `sea-orm-2` adds `SeaORM`'s `DatabaseConnection`,
+//! and `diesel-async-010` adds the diesel-async pools.
 //!
 //! # Protocol
 //!

@@ -106,7 +106,7 @@ pub(super) fn to_lock_error(key: LockKey, step: Step, error: &DatabaseError) -> 
     kind(key, format!("{error}; {fix}").into())
 }
 
-/// The custom SQLSTATE that our sqlx driver assigns to TLS failures. Class `08` stands for connection errors.
+/// The custom SQLSTATE that our drivers assign to TLS failures. Class `08` stands for connection errors.
 pub(super) const TLS_FAILURE_CODE: &str = "08TLS";
 
 const FIX_POOL: &str = "check what holds its connections, and that the database runs";

@@ -5,6 +5,7 @@ pub(crate) mod claim;
 pub(crate) mod claimed_rows;
 mod client_check;
 #[cfg(any(
+    feature = "deadpool-postgres-015",
     feature = "diesel-async-010",
     feature = "sea-orm-2",
     feature = "sqlx-08",
@@ -42,7 +43,7 @@ use pool_watch::PoolWatch;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the `database` of a lock",
     label = "this must be a pool, or dereference to one",
-    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `sea-orm-2` or `diesel-async-010`",
+    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
     note = "for another driver, implement `lock_runtime::transaction::Database`"
 )]
 pub trait Database: Sync {
@@ -170,7 +171,7 @@ impl<D: Database + Send> Database for Arc<D> {
 #[diagnostic::on_unimplemented(
     message = "without `transaction`, `{Self}` cannot be the `database` of a lock",
     label = "the call keeps this pool while its function runs",
-    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `sea-orm-2` or `diesel-async-010`",
+    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
     note = "for another driver, implement `lock_runtime::transaction::Database`, and put the pool into an `Arc`"
 )]
 pub trait SharedDatabase {

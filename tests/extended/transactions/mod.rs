@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod copied;
+mod custom_driver;
 mod drivers;
 mod enclosing;
 mod errors;
@@ -10,7 +11,6 @@ mod inside;
 mod memory;
 mod operator;
 mod optional;
-mod other_driver;
 mod pool;
 mod repeat;
 mod shapes;
@@ -19,6 +19,7 @@ mod stalled;
 mod storm;
 #[path = "../../core/transactions/support.rs"]
 mod support;
+mod tokio_postgres;
 mod turns;
 mod unreachable;
 

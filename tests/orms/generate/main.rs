@@ -12,7 +12,7 @@ use std::path::Path;
 /// The name of a module, the type of a pool, and the value of `database` for a parameter `db` of that type.
 type Driver = (&'static str, &'static str, &'static str);
 
-const DRIVERS: [Driver; 6] = [
+const DRIVERS: [Driver; 7] = [
     ("sqlx_08_pool", "sqlx_08::PgPool", "db"),
     ("sqlx_09_pool", "sqlx::PgPool", "db"),
     (
@@ -20,6 +20,7 @@ const DRIVERS: [Driver; 6] = [
         "sqlx::PgPool",
         "lock_runtime::transaction::unprepared(&db)",
     ),
+    ("deadpool_postgres_pool", "deadpool_postgres::Pool", "db"),
     ("sea_orm_pool", "sea_orm::DatabaseConnection", "db"),
     (
         "diesel_deadpool",

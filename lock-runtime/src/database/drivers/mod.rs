@@ -1,5 +1,7 @@
 //! The built-in database drivers, each behind a Cargo feature.
 
+#[cfg(feature = "deadpool-postgres-015")]
+mod deadpool_postgres;
 #[cfg(feature = "diesel-async-010")]
 mod diesel;
 #[cfg(feature = "sea-orm-2")]

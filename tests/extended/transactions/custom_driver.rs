@@ -1,7 +1,4 @@
-//! A driver for tokio-postgres. Copy this file, and write `database = db` with a [`Db`].
-//!
-//! The driver needs the crates `deadpool-postgres` 0.14, `tokio-postgres` 0.7, and `tokio` with its `rt` and `time`
-//! features. To use `database` without `transaction`, wrap the `Db` in an `Arc`.
+//! A user's own driver, which uses only the public API. Services have copied this code, so it must keep compiling.
 
 use std::time::Duration;
 

@@ -1,0 +1,192 @@
+//! The driver for deadpool-postgres. It is also the shortest example of how to write a driver.
+
+use std::error::Error as _;
+use std::fmt;
+use std::mem::DropGuard;
+use std::ops::Deref;
+
+use deadpool_postgres_015::tokio_postgres::Error;
+use deadpool_postgres_015::tokio_postgres::types::{ToSql, Type};
+use deadpool_postgres_015::{Object, Pool, PoolError, TimeoutType};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::ROLLBACK_TIMEOUT;
+use crate::database::failure::TLS_FAILURE_CODE;
+use crate::database::limits::pool_timeout_error;
+use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, SharedDatabase};
+use crate::util::fmt::with_sources;
+
+/// Gives the guarded function only a shared reference to its client, so that it cannot call `transaction()`. Committing
+/// such a transaction would also commit the library's, without its idempotency record.
+pub struct TransactionClient(Object);
+
+impl Deref for TransactionClient {
+    type Target = Object;
+
+    fn deref(&self) -> &Object {
+        &self.0
+    }
+}
+
+/// The client's own `Debug` output includes its pool's configuration.
+impl fmt::Debug for TransactionClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransactionClient").finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug)]
+pub struct DeadpoolSession {
+    client: Option<TransactionClient>,
+    /// Whether a transaction may be open.
+    is_open: bool,
+    is_discarded: bool,
+}
+
+#[diagnostic::do_not_recommend]
+impl Database for Pool {
+    type Session = DeadpoolSession;
+
+    fn __pool_address(&self) -> Option<usize> {
+        Some(std::ptr::from_ref(self.manager()).addr())
+    }
+
+    fn __watch(&self) -> PoolWatch {
+        let pool = self.weak();
+        PoolWatch::new(move || pool.upgrade().is_none())
+    }
+
+    async fn connect(&self) -> Result<DeadpoolSession, DatabaseError> {
+        let client = self.get().await;
+        let client = client.map_err(|error| connect_error(self, &error))?;
+        Ok(DeadpoolSession {
+            client: Some(TransactionClient(client)),
+            is_open: false,
+            is_discarded: false,
+        })
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl SharedDatabase for Pool {
+    type Shared = Self;
+
+    fn share(&self) -> Self {
+        self.clone()
+    }
+}
+
+impl DeadpoolSession {
+    /// Runs SQL that can contain several statements.
+    async fn send(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        let sent = self.connection().batch_execute(sql).await;
+        sent.map_err(|error| convert(&error))
+    }
+
+    /// If the server rejects a commit, it has rolled the transaction back.
+    async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        let ended = self.send(sql).await;
+        self.is_open = ended.as_ref().is_err_and(|error| error.code.is_none());
+        ended
+    }
+}
+
+impl Session for DeadpoolSession {
+    type Connection = TransactionClient;
+
+    fn dialect(&self) -> Dialect {
+        Dialect::Postgres
+    }
+
+    fn connection(&mut self) -> &mut TransactionClient {
+        match &mut self.client {
+            Some(client) => client,
+            None => unreachable!("only `drop` takes the client"),
+        }
+    }
+
+    /// Uses an unnamed statement, which takes one round trip, and works with any pooler and any recycling method.
+    async fn query(
+        &mut self,
+        sql: &'static str,
+        parameters: &[&[u8]],
+    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        let typed: Vec<_> = parameters
+            .iter()
+            .map(|bytes| (bytes as &(dyn ToSql + Sync), Type::BYTEA))
+            .collect();
+        let rows = self.connection().query_typed(sql, &typed).await;
+        let first = rows.and_then(|rows| rows.first().map(|row| row.try_get(0)).transpose());
+        first.map_err(|error| convert(&error))
+    }
+
+    async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        self.is_open = true;
+        self.send(sql).await
+    }
+
+    async fn commit(&mut self) -> Result<(), DatabaseError> {
+        self.end("COMMIT").await
+    }
+
+    async fn rollback(&mut self) -> Result<(), DatabaseError> {
+        self.end("ROLLBACK").await
+    }
+
+    async fn commit_and_begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
+        self.send(sql).await
+    }
+
+    fn discard(&mut self) {
+        self.is_discarded = true;
+    }
+}
+
+/// Rolls back an open transaction in a task. The connection stays checked out until then, so a statement that is still
+/// waiting on the server counts towards the pool's size.
+impl Drop for DeadpoolSession {
+    fn drop(&mut self) {
+        let needs_cleanup = self.is_open || self.is_discarded;
+        let Some(TransactionClient(client)) = self.client.take_if(|_| needs_cleanup) else {
+            return;
+        };
+
+        // Detaching a connection from its pool closes it. The pool would not notice an open transaction.
+        let client = DropGuard::new(client, |client| drop(Object::take(client)));
+        if !self.is_discarded
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move {
+                let rollback = timeout(ROLLBACK_TIMEOUT, client.batch_execute("ROLLBACK"));
+                if let Ok(Ok(())) = rollback.await {
+                    drop(DropGuard::dismiss(client));
+                }
+            });
+        }
+    }
+}
+
+fn connect_error(pool: &Pool, error: &PoolError) -> DatabaseError {
+    let timeouts = pool.timeouts();
+    match error {
+        PoolError::Backend(error) => convert(error),
+        PoolError::Timeout(TimeoutType::Wait) if let Some(limit) = timeouts.wait => {
+            pool_timeout_error(limit, "the pool's `wait_timeout`")
+        }
+        PoolError::Timeout(TimeoutType::Create) if let Some(limit) = timeouts.create => {
+            pool_timeout_error(limit, "the pool's `create_timeout`")
+        }
+        other => DatabaseError::new(None, other.to_string()),
+    }
+}
+
+fn convert(error: &Error) -> DatabaseError {
+    if let Some(response) = error.as_db_error() {
+        return DatabaseError::new(Some(response.code().code()), response.message());
+    }
+    // The message names only the kind of the error, which has no other accessor. Its source has the details.
+    let kind = error.to_string();
+    let code = kind.contains("TLS").then_some(TLS_FAILURE_CODE);
+    DatabaseError::new(code, with_sources(kind, error.source()))
+}

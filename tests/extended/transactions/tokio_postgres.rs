@@ -1,0 +1,153 @@
+//! The driver for deadpool-postgres, and a user's own driver for the same pool.
+
+use super::Done;
+use super::custom_driver::Db;
+use deadpool_postgres::{Client, Manager, Pool, PoolBuilder, Runtime};
+use lock_runtime::transaction::{Database, create_table};
+use lock_runtime::{LockError, LockManager, distributed_lock};
+use lock_tests::Postgres;
+use lock_tests::drivers::{Connection, Driver, tenants};
+use std::assert_matches;
+use std::time::Duration;
+
+fn builder(url: &str) -> PoolBuilder {
+    // It would also try the host name, although the URL has a socket.
+    let config = url.replace("localhost:5432", "").parse().unwrap();
+    Pool::builder(Manager::new(config, tokio_postgres::NoTls)).runtime(Runtime::Tokio1)
+}
+
+fn pool(url: &str, connections: u32) -> Pool {
+    builder(url).max_size(connections as usize).build().unwrap()
+}
+
+macro_rules! driver {
+    ($driver:ident, $pool:ty, $wrap:expr) => {
+        struct $driver;
+
+        impl Driver for $driver {
+            type Pool = $pool;
+
+            async fn pool(url: &str, connections: u32) -> $pool {
+                $wrap(pool(url, connections))
+            }
+
+            fn execute(tx: &mut Connection<Self>, sql: String) -> Done<'_> {
+                Box::pin(async move {
+                    let done = tx.batch_execute(&sql).await;
+                    done.map_err(|error| error.to_string())
+                })
+            }
+
+            fn nested(tx: &mut Connection<Self>, sql: String) -> Done<'_> {
+                Box::pin(async move {
+                    let done = Self::execute(tx, format!("SAVEPOINT s; {sql}; RELEASE s")).await;
+                    if done.is_err() {
+                        Self::execute(tx, "ROLLBACK TO s".to_owned()).await?;
+                    }
+                    done
+                })
+            }
+        }
+    };
+}
+
+driver!(Deadpool, Pool, std::convert::identity);
+driver!(Custom, Db, Db);
+
+lock_tests::driver_tests!(deadpool, Deadpool);
+lock_tests::driver_tests!(custom, Custom);
+
+#[tokio::test]
+async fn each_pool_is_tracked_and_compared_separately() {
+    let [first, second] = [(); 2].map(|()| pool("host=/nonexistent", 1));
+    assert_ne!(first.__pool_address(), second.__pool_address());
+    assert_eq!(first.__pool_address(), first.clone().__pool_address());
+
+    tenants::each_new_pool_is_compared_and_no_connection_stays_open::<Deadpool>().await;
+}
+
+async fn count_sale(client: &Client) -> anyhow::Result<i64> {
+    let insert = "INSERT INTO sales DEFAULT VALUES RETURNING id";
+    let insert = client.prepare_cached(insert).await?;
+    Ok(client.query_one(&insert, &[]).await?.get(0))
+}
+
+#[distributed_lock(once_per = "deadpool-sale:{id}", ttl = "30s", database = db, transaction = tx)]
+async fn sell(db: Pool, id: u8) -> anyhow::Result<i64> {
+    count_sale(tx).await
+}
+
+#[distributed_lock(idempotency_key = "deadpool-charge:{id}", remember = "1h", request = (), ttl = "30s", database = db)]
+async fn charge(db: Pool, id: u8) -> anyhow::Result<i64> {
+    count_sale(&db.get().await?).await
+}
+
+#[tokio::test]
+async fn a_bare_pool_stores_results_with_and_without_a_transaction_also_behind_pgbouncer() {
+    let postgres = Postgres::start();
+    postgres.query("CREATE TABLE sales (id bigserial)");
+    let db = pool(&postgres.url(), 2);
+    create_table(&db).await.unwrap();
+
+    for _ in 0..2 {
+        let locks = LockManager::in_memory();
+        let sold = tokio::spawn(locks.scope(sell(db.clone(), 7)));
+        assert_eq!(sold.await.unwrap().unwrap(), 1);
+        assert_eq!(locks.scope(charge(db.clone(), 7)).await.unwrap(), 2);
+    }
+
+    let pooler = postgres.pooler(2);
+    let pooled = pool(
+        &pooler
+            .url
+            .replace("localhost:6432", "")
+            .replace('?', "?port=6432&"),
+        2,
+    );
+    let locks = LockManager::in_memory();
+    assert_eq!(locks.scope(sell(pooled.clone(), 7)).await.unwrap(), 1);
+    assert_eq!(locks.scope(charge(pooled, 7)).await.unwrap(), 2);
+}
+
+async fn error_of(db: &Pool) -> LockError {
+    let call = LockManager::in_memory().lock("k").transaction(db);
+    let ended = call.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await;
+    ended.unwrap_err()
+}
+
+#[tokio::test]
+async fn each_failure_to_connect_names_its_cause() {
+    let mut postgres = Postgres::start();
+    postgres.add_user_with_password("shop", "right");
+
+    let wrong = pool(&postgres.url().replace("tests@", "shop:hunter2@"), 1);
+    let error = error_of(&wrong).await;
+    assert_matches!(error, LockError::TransactionRefused { .. });
+    let message = error.to_string();
+    assert!(
+        message.contains("password authentication failed"),
+        "{message}"
+    );
+    assert!(!message.contains("hunter2"), "{message}");
+
+    let short = Some(Duration::from_millis(10));
+    let full = builder(&postgres.url()).max_size(1).wait_timeout(short);
+    let full = full.build().unwrap();
+    let _taken = full.get().await.unwrap();
+
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = silent.local_addr().unwrap();
+    let unreachable = builder(&format!("postgres://tests@{address}")).create_timeout(short);
+
+    let without_tls = pool(&format!("{}&sslmode=require", postgres.url()), 1);
+    for (db, cause) in [
+        (full, "`wait_timeout`"),
+        (unreachable.build().unwrap(), "`create_timeout`"),
+        (without_tls, "check `sslmode`"),
+        (pool("host=/nonexistent user=tests", 1), "No such file"),
+    ] {
+        let error = error_of(&db).await;
+        assert_matches!(error, LockError::DatabaseDown { .. });
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
