@@ -1,7 +1,6 @@
 //! The driver for deadpool-postgres. It is also the shortest example of how to write a driver.
 
 use std::error::Error as _;
-use std::fmt;
 use std::mem::DropGuard;
 use std::ops::Deref;
 
@@ -19,6 +18,7 @@ use crate::util::fmt::with_sources;
 
 /// Gives the guarded function only a shared reference to its client, so that it cannot call `transaction()`. Committing
 /// such a transaction would also commit the library's, without its idempotency record.
+#[derive(Debug)]
 pub struct TransactionClient(Object);
 
 impl Deref for TransactionClient {
@@ -26,13 +26,6 @@ impl Deref for TransactionClient {
 
     fn deref(&self) -> &Object {
         &self.0
-    }
-}
-
-/// The client's own `Debug` output includes its pool's configuration.
-impl fmt::Debug for TransactionClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TransactionClient").finish_non_exhaustive()
     }
 }
 

@@ -69,7 +69,7 @@ impl Project {
     }
 
     /// Commits a copy of the working tree, so that the test also covers changes that are not committed yet.
-    fn git_url(&self) -> String {
+    pub(super) fn git_url(&self) -> String {
         self.shell(
             r#"git init -q "$1/origin"
             git --git-dir "$1/origin/.git" --work-tree . add --all
@@ -133,11 +133,16 @@ impl Project {
     }
 
     pub(super) fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> String {
+        run(self.cargo_command().args(arguments))
+    }
+
+    pub(super) fn cargo_command(&self) -> Command {
         let mut cargo = Command::new("cargo");
-        cargo.args(arguments).current_dir(&self.folder);
+        cargo.current_dir(&self.folder);
         cargo.env("CARGO_TARGET_DIR", target());
+        cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
         // It would override the `.env` that names a test's own server.
         cargo.env_remove("DATABASE_URL");
-        run(cargo.env("CARGO_PROFILE_DEV_DEBUG", "false"))
+        cargo
     }
 }

@@ -1,6 +1,7 @@
 //! Each test compiles a project.
 
 mod guide;
+mod old_lock_file;
 mod rollouts;
 
 use super::project::{Project, Source};
