@@ -97,7 +97,7 @@ async fn a_bare_pool_stores_results_with_and_without_a_transaction_also_behind_p
     }
 
     let pooler = postgres.pooler(2);
-    let pooled = pool(
+    let indirect = pool(
         &pooler
             .url
             .replace("localhost:6432", "")
@@ -105,8 +105,8 @@ async fn a_bare_pool_stores_results_with_and_without_a_transaction_also_behind_p
         2,
     );
     let locks = LockManager::in_memory();
-    assert_eq!(locks.scope(sell(pooled.clone(), 7)).await.unwrap(), 1);
-    assert_eq!(locks.scope(charge(pooled, 7)).await.unwrap(), 2);
+    assert_eq!(locks.scope(sell(indirect.clone(), 7)).await.unwrap(), 1);
+    assert_eq!(locks.scope(charge(indirect, 7)).await.unwrap(), 2);
 }
 
 async fn error_of(db: &Pool) -> LockError {
