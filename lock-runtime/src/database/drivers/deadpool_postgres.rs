@@ -77,10 +77,10 @@ impl DeadpoolSession {
         sent.map_err(|error| convert(&error))
     }
 
-    /// If the server rejects a commit, it has rolled the transaction back.
+    /// After an error, `drop` tests the connection with a rollback, because the pool may not yet know that it is closed.
     async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
         let ended = self.send(sql).await;
-        self.is_open = ended.as_ref().is_err_and(|error| error.code.is_none());
+        self.is_open = ended.is_err();
         ended
     }
 }
