@@ -86,6 +86,7 @@ pub use crate::call::TransactionRequest;
 pub use crate::database::drivers::sqlx::{Unprepared, unprepared};
 pub use crate::database::table::CREATE_TABLE;
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session, SharedDatabase};
+pub use crate::replay::assert_replays;
 
 use crate::util::opaque::opaque_future;
 use crate::{database, manager};

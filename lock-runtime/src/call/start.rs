@@ -52,6 +52,9 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
                 break 'call Err(error.into());
             }
         };
+        if let Some(notes) = &manager.notes {
+            notes.begin(&request.options);
+        }
         let metrics = manager.meters.of(request.options.name);
         wait.counted.get_or_insert_with(|| metrics.call());
         let attempts = &mut wait.attempts;

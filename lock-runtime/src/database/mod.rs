@@ -29,6 +29,7 @@ mod retry;
 mod sql;
 mod statements;
 pub(crate) mod table;
+pub(crate) mod test_table;
 mod tries;
 
 use std::fmt;

@@ -166,6 +166,13 @@ pub(super) const UNDO_BODY: &str = "ROLLBACK TO SAVEPOINT lock_runtime_body";
 pub(super) const KEEP_ROW: &str = "INSERT INTO lock_claims_v1 (key, owner, expires_ms) VALUES ($1, $2, 9000000000000000) \
     ON CONFLICT (key) DO UPDATE SET owner = excluded.owner, expires_ms = excluded.expires_ms";
 
+pub(super) const ANY_ROW: &str = "SELECT key FROM lock_claims_v1 LIMIT 1";
+
+pub(super) const NEXT_KEY_WITH_RECORD: &str =
+    "SELECT key FROM lock_claims_v1 WHERE key > $1 AND length(receipt) > 0 ORDER BY key LIMIT 1";
+
+pub(super) const RECORD_OF_KEY: &str = "SELECT receipt FROM lock_claims_v1 WHERE key = $1";
+
 /// Tests the `DELETE` privilege without deleting anything.
 pub(super) const DELETE_NOTHING: &str = "DELETE FROM lock_claims_v1 WHERE 1 = 0";
 

@@ -15,6 +15,7 @@ mod optional;
 mod outage;
 mod outlines;
 mod records;
+mod replay;
 mod rule;
 mod runtime_end;
 mod scripted;

@@ -8,6 +8,7 @@ mod edited_keys;
 pub mod errors;
 pub mod locked_table;
 pub mod once_per;
+pub mod replay;
 pub mod rule;
 mod safe_defaults;
 pub mod standby;
@@ -59,6 +60,7 @@ macro_rules! driver_tests {
                 rule::abandoned_commits_do_not_use_up_the_connections_of_the_server
                 once_per::a_payment_survives_retries_declines_and_edits
                 once_per::a_borrowing_payment_can_be_dropped_at_each_poll
+                replay::recorded_calls_replay_in_a_new_database
                 standby::a_disconnect_does_not_turn_a_slow_standby_into_an_outage
                 standby::disconnects_do_not_use_up_the_connections_of_the_server
                 locked_table::the_server_keeps_about_as_many_backends_as_the_pool_allows

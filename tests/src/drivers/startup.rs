@@ -16,7 +16,7 @@ const TENANT: &str = concat!(module_path!(), "::for_tenant");
 const OTHER: &str = "lock_tests::former::credit";
 
 #[distributed_lock(idempotency_key = "card:{id}", remember = "1h", request = (), ttl = "30s", database = db)]
-async fn card<D: Driver>(db: Arc<D::Pool>, id: u32) -> Result<(), LockError> {
+pub(super) async fn card<D: Driver>(db: Arc<D::Pool>, id: u32) -> Result<(), LockError> {
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 10] = [
+const EXCERPTS: [(&str, &[&str]); 9] = [
     (
         "docs/guide/locks.md",
         &["tests/extended/docs/real_servers/axum_app.rs"],
@@ -40,11 +40,10 @@ const EXCERPTS: [(&str, &[&str]); 10] = [
     ),
     (
         "docs/reference/stored-results.md",
-        &["tests/extended/docs/transactions/long_debit.rs"],
-    ),
-    (
-        "docs/operations/rollouts.md",
-        &["tests/extended/docs/transactions/extended.rs"],
+        &[
+            "tests/extended/docs/transactions/long_debit.rs",
+            "tests/extended/docs/transactions/extended.rs",
+        ],
     ),
     (
         "docs/recipes/card-payments.md",

@@ -113,7 +113,7 @@ fn the_recipe_for_a_test_passes_without_redis() {
         .output()
         .unwrap();
     assert!(
-        String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"),
+        String::from_utf8_lossy(&output.stdout).contains("ok. 2 passed"),
         "{output:?}"
     );
 }

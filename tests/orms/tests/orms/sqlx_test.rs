@@ -1,4 +1,4 @@
-//! The test of `docs/guide/payments.md`, with that page's `debit` and handler. `main.rs` runs it with a server.
+//! The tests of `docs/guide/payments.md`, with that page's `debit` and handler. `main.rs` runs them with a server.
 
 #![expect(
     dead_code,
@@ -30,5 +30,23 @@ async fn a_retry_is_not_debited_again(db: PgPool) -> anyhow::Result<()> {
     assert_eq!(status("a").await?, 200, "a retry gets the first result");
     assert_eq!(status("b").await?, 200, "the retry has cost nothing");
     assert_eq!(status("c").await?, 402, "the account is empty");
+    Ok(())
+}
+
+use lock_runtime::transaction::assert_replays;
+
+#[sqlx::test]
+async fn deployed_payments_still_replay(db: PgPool) -> anyhow::Result<()> {
+    query("INSERT INTO accounts VALUES (7, 100)")
+        .execute(&db)
+        .await?;
+
+    let bank = Bank { pool: db.clone() };
+    let calls = async {
+        assert!(bank.debit(7, &"a1".parse()?, 30).await?.is_ok());
+        assert!(bank.debit(7, &"a2".parse()?, 900).await?.is_err());
+        anyhow::Ok(())
+    };
+    assert_replays(&db, "tests/payments.replay.json", calls).await;
     Ok(())
 }

@@ -1,0 +1,126 @@
+//! A test that records the keys and results of some calls in a file, and later requires that they find them again.
+
+mod file;
+mod problems;
+
+use std::fmt::Debug;
+use std::mem;
+use std::panic::AssertUnwindSafe;
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+
+use crate::database::test_table::{self, Records};
+use crate::database::{Database, DatabaseError, table};
+use crate::error::panic_text;
+use crate::manager::LockManager;
+use crate::manager::notes::{Noted, Notes};
+use crate::util::mutex::Locked;
+use crate::util::opaque::opaque_future;
+use file::Entries;
+
+/// Tests that `calls` still replay the results, and take the keys, that an earlier run has recorded in `file`.
+///
+/// It catches the edits that harm retries or a rollout, such as swapped placeholders, a renamed lock key, or a new
+/// field in a request or a result. Commit `file`, whose path is relative to the package's root under `cargo test`.
+///
+/// `database` must be new for each run. This function creates `lock_claims_v1` there, loads the file's results, and runs
+/// `calls` in the [`scope`](LockManager::scope) of its own in-memory manager, on which every job is due. A replayed call
+/// does not run its body, so each call must work on the test's own inserts alone. No key or request may contain today's
+/// date or a random value. `docs/guide/payments.md` has an example.
+///
+/// # Panics
+///
+/// Panics if a recorded result is not replayed, a recorded job key or lock key is not used, or a call ends without a
+/// stored result, even if `calls` ignores its error. It then leaves the file unchanged.
+///
+/// It also panics after it has added new keys to the file, so that a missing or outdated file never passes in CI.
+#[expect(clippy::panic, reason = "it is an assertion for tests")]
+pub async fn assert_replays<E: Debug>(
+    database: &impl Database,
+    file: impl AsRef<Path>,
+    calls: impl Future<Output = Result<(), E>>,
+) {
+    if let Err(message) = check(database, file.as_ref(), calls).await {
+        panic!("{message}");
+    }
+}
+
+/// Returns the message of a failed test.
+async fn check<E: Debug>(
+    database: &impl Database,
+    path: &Path,
+    calls: impl Future<Output = Result<(), E>>,
+) -> Result<(), String> {
+    let recorded = opaque_future(prepare(database, path)).await?;
+
+    let notes = Arc::new(Notes::default());
+    let calls = LockManager::all_due(Some(Arc::clone(&notes))).scope(calls);
+    // A failed assertion on a response would hide the notes, which explain it.
+    let failure = match AssertUnwindSafe(calls).catch_unwind().await {
+        Ok(Ok(())) => None,
+        Ok(Err(error)) => Some(format!("The calls returned an error: {error:?}")),
+        Err(panic) => Some(format!("The calls {}", panic_text(&*panic))),
+    };
+    let noted = mem::take(&mut *notes.0.locked());
+    let records = opaque_future(test_table::list(database)).await;
+    let records = records.map_err(|error| table_error(&error))?;
+
+    let mut problems = problems::of_calls(&recorded, &noted, &records);
+    // After a failure, the remaining calls were not made, so their keys would look lost.
+    problems.extend(failure.or_else(|| problems::of_unused(&recorded, &noted)));
+    if problems.is_empty() && noted.calls.is_empty() {
+        problems.push("The calls used no result key and no job key.".to_owned());
+    }
+    let name = path.display();
+    if !problems.is_empty() {
+        let problems = problems.join("\n- ");
+        return Err(format!("the replay of {name} has failed:\n- {problems}"));
+    }
+
+    let entries = extended(recorded.clone(), noted, &records);
+    if entries == recorded {
+        return Ok(());
+    }
+    file::write(path, &entries).map_err(|error| format!("cannot write {name}: {error}"))?;
+    Err(format!(
+        "added new keys to {name}. Commit that file, and run the test again."
+    ))
+}
+
+/// Creates the table, and loads the file's results into it.
+async fn prepare(database: &impl Database, path: &Path) -> Result<Entries, String> {
+    let failed = |error| table_error(&error);
+    table::prepare(database, None).await.map_err(failed)?;
+    if test_table::has_rows(database).await.map_err(failed)? {
+        let problem = "the table lock_claims_v1 has rows. Each run of this test needs a new test database, and its setup \
+                       must not call a guarded function.";
+        return Err(problem.to_owned());
+    }
+
+    let recorded =
+        file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let results = recorded
+        .iter()
+        .filter_map(|(key, entry)| Some((key.clone(), entry.record.clone()?)));
+    test_table::load(database, &results.collect())
+        .await
+        .map_err(failed)?;
+    Ok(recorded)
+}
+
+fn table_error(error: &DatabaseError) -> String {
+    format!("cannot use the table lock_claims_v1: {error}")
+}
+
+/// Adds the new entries and lock keys, and changes nothing else.
+fn extended(mut entries: Entries, noted: Noted, records: &Records) -> Entries {
+    for (key, call) in noted.calls {
+        let record = records.get(&key).filter(|_| !call.is_job).cloned();
+        let entry = entries.entry(key).or_default();
+        entry.locks.extend(call.locks);
+        entry.record = entry.record.take().or(record);
+    }
+    entries
+}
