@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{AlreadyInstalled, ConfigError, Listed, LockError, ReleaseError};
 use crate::key::LockKey;
-use crate::util::fmt::{Escaped, HumanDuration, Rounded};
+use crate::util::fmt::{Escaped, HumanDuration, Quoted, Rounded};
 
 impl LockError {
     fn describe(&self, f: &mut fmt::Formatter<'_>, key: Option<&LockKey>) -> fmt::Result {
@@ -224,8 +224,8 @@ impl fmt::Display for TruncatedKey<'_> {
         const MAX_CHARS: usize = 64;
         let key = self.0.as_str();
         match key.char_indices().nth(MAX_CHARS) {
-            Some((end, _)) => write!(f, "\"{}\"…", Escaped(&key[..end])),
-            None => write!(f, "\"{}\"", Escaped(key)),
+            Some((end, _)) => write!(f, "{}…", Quoted(&key[..end])),
+            None => Quoted(key).fmt(f),
         }
     }
 }
