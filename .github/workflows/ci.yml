@@ -24,8 +24,8 @@ jobs:
           - ""
           - more rest stress faults lockctl servers
           - more deploy released recipes orms
-          - more scripts policy features packages benches crates plain
-          - more rust slow
+          - more scripts policy features packages benches plain
+          - more rust slow crates
     steps:
       - uses: actions/checkout@v5
         with:

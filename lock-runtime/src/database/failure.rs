@@ -52,7 +52,7 @@ impl Cause {
             "55P03" => Self::Locked,
             "42P01" => Self::NoTable,
             "42501" => Self::NoPermission,
-            "28000" | "28P01" | "3D000" => Self::NoLogin,
+            "28000" | INVALID_PASSWORD_CODE | "3D000" => Self::NoLogin,
             "25006" => Self::ReadOnly,
             "42P05" | "26000" => Self::PreparedStatementMismatch,
             "25P02" => Self::Aborted,
@@ -105,6 +105,8 @@ pub(super) fn to_lock_error(key: LockKey, step: Step, error: &DatabaseError) -> 
     };
     kind(key, format!("{error}; {fix}").into())
 }
+
+pub(super) const INVALID_PASSWORD_CODE: &str = "28P01";
 
 /// The custom SQLSTATE that our drivers assign to TLS failures. Class `08` stands for connection errors.
 pub(super) const TLS_FAILURE_CODE: &str = "08TLS";

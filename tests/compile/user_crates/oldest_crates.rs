@@ -49,7 +49,7 @@ async fn pay(
 }
 
 /// Without `float_roundtrip`, `serde_json` reads this number back with another last digit.
-const PRICE: f64 = 0.1 + 0.2 + 1.19 * 0.83;
+const PRICE: f64 = 19.08 * 1.19;
 
 async fn assert_pays(db: &SqlitePool, id: &str, row: i64) {
     // CBOR has three sizes of floats, and the request's hash depends on which one is chosen.

@@ -130,6 +130,12 @@ async fn each_failure_to_connect_names_its_cause() {
     );
     assert!(!message.contains("hunter2"), "{message}");
 
+    let missing = pool(&postgres.url().replace("tests@", "shop@"), 1);
+    assert_matches!(
+        error_of(&missing).await,
+        LockError::TransactionRefused { .. }
+    );
+
     let short = Some(Duration::from_millis(10));
     let full = builder(&postgres.url()).max_size(1).wait_timeout(short);
     let full = full.build().unwrap();

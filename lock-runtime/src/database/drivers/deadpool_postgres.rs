@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::ROLLBACK_TIMEOUT;
-use crate::database::failure::TLS_FAILURE_CODE;
+use crate::database::failure::{INVALID_PASSWORD_CODE, TLS_FAILURE_CODE};
 use crate::database::limits::pool_timeout_error;
 use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, SharedDatabase};
 use crate::util::fmt::with_sources;
@@ -178,8 +178,14 @@ fn convert(error: &Error) -> DatabaseError {
     if let Some(response) = error.as_db_error() {
         return DatabaseError::new(Some(response.code().code()), response.message());
     }
-    // The message names only the kind of the error, which has no other accessor. Its source has the details.
-    let kind = error.to_string();
-    let code = kind.contains("TLS").then_some(TLS_FAILURE_CODE);
-    DatabaseError::new(code, with_sources(kind, error.source()))
+    // The message names only the kind of the error, which has no other accessor. Its source has the cause.
+    let message = with_sources(error.to_string(), error.source());
+    let code = if message.starts_with("error performing TLS handshake") {
+        Some(TLS_FAILURE_CODE)
+    } else {
+        message
+            .ends_with("password missing")
+            .then_some(INVALID_PASSWORD_CODE)
+    };
+    DatabaseError::new(code, message)
 }

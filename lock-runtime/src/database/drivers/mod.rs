@@ -16,11 +16,10 @@ const ROLLBACK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10)
 /// rejects, so that message is replaced. It has no type of its own, and only its text identifies it.
 #[cfg(any(feature = "sea-orm-2", feature = "sqlx-08", feature = "sqlx-09"))]
 fn client_error(message: String) -> super::DatabaseError {
-    const INVALID_PASSWORD: &str = "28P01";
     if message.contains("Failed to saslprep password") {
         let reason = "sqlx cannot use a password that SASLprep (RFC 4013) rejects, such as one with an emoji, a control \
                       character or mixed writing directions, so change the password";
-        return super::DatabaseError::new(Some(INVALID_PASSWORD), reason);
+        return super::DatabaseError::new(Some(super::failure::INVALID_PASSWORD_CODE), reason);
     }
     super::DatabaseError::new(None, message)
 }
