@@ -1,5 +1,5 @@
 //! A cache of the keys that a manager recently found busy, or for which a parallel acquisition found a stored result. A
-//! call that needs one of them requests its keys sequentially.
+//! call that needs one of them requests its later keys only once it has that one.
 //!
 //! The table has a fixed size, so a new key evicts the one in its bucket. A wrong entry is harmless, because it only
 //! affects whether keys are requested in parallel.

@@ -48,6 +48,7 @@ macro_rules! not_used {
 
 mod admission;
 mod bursts;
+mod carts;
 mod health;
 mod majority;
 #[cfg(feature = "cron")]

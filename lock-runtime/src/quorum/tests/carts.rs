@@ -1,0 +1,138 @@
+//! Calls with many keys, just after one of them was busy. The clock is paused, so their time counts their round trips.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join;
+use tokio::time::{Instant, sleep};
+
+use crate::config::DEFAULT_MAX_TTL;
+use crate::manager::{LockManager, LockRequest, ManagerInner};
+use crate::node::{
+    Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand, Pending,
+    ReplyTo, VotingState, WaiterId, Watched,
+};
+use crate::quorum::{Fences, Quorum};
+use crate::runtime::Runtime;
+use crate::util::random::{random, seeded};
+use crate::util::wall_clock::WallClock;
+
+use super::TTL;
+
+const ROUND_TRIP: Duration = Duration::from_millis(4);
+
+/// An in-memory node that each command reaches after a delay.
+#[derive(Debug)]
+struct Distant {
+    node: Arc<dyn Node>,
+    delay: fn() -> Duration,
+}
+
+impl Node for Distant {
+    fn name(&self) -> &Arc<str> {
+        self.node.name()
+    }
+
+    fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
+        let (node, request) = (Arc::clone(&self.node), Arc::clone(request));
+        let delay = sleep((self.delay)());
+        tokio::spawn(async move {
+            delay.await;
+            node.send(&request, reply);
+        });
+    }
+
+    not_used!();
+}
+
+fn manager(nodes: &[MemoryNode], delay: fn() -> Duration) -> LockManager {
+    let distant = |node: &MemoryNode| -> Arc<dyn Node> {
+        let node = Arc::new(node.connection());
+        Arc::new(Distant { node, delay })
+    };
+    let (nodes, runtime) = (nodes.iter().map(distant).collect(), Runtime::of_caller());
+    let quorum = Quorum::new(nodes, TTL / 10, "", Fences::default(), runtime);
+    let inner = Arc::new(ManagerInner::new(quorum, DEFAULT_MAX_TTL));
+    LockManager { inner }
+}
+
+fn nodes(count: usize) -> Vec<MemoryNode> {
+    let node = |_| MemoryNode::with_clock(WallClock::starting_now());
+    (0..count).map(node).collect()
+}
+
+fn item(number: usize) -> String {
+    format!("item:{number:04}")
+}
+
+fn cart(locks: &LockManager, size: usize) -> LockRequest {
+    locks.lock_all((0..size).map(item)).ttl(TTL)
+}
+
+/// Makes each of the managers find the item busy, and then frees it.
+async fn find_busy(nodes: &[MemoryNode], number: usize, managers: &[&LockManager]) {
+    let request = |locks: &LockManager| locks.lock(item(number)).ttl(TTL).acquire();
+    let held = request(&manager(nodes, || ROUND_TRIP)).await.expect("free");
+    for locks in managers {
+        assert!(request(locks).await.expect_err("held").is_busy());
+    }
+    held.release().await.expect("released");
+    sleep(10 * ROUND_TRIP).await;
+}
+
+async fn round_trips(request: LockRequest) -> u128 {
+    let began = Instant::now();
+    let lease = request.acquire().await.expect("free");
+    let count = began.elapsed().as_millis() / ROUND_TRIP.as_millis();
+    lease.release().await.expect("released");
+    sleep(10 * ROUND_TRIP).await;
+    count
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_busy_item_a_cart_takes_at_most_twice_the_round_trips() {
+    for (count, size) in [(1, 4), (1, 100), (5, 100), (1, 1000)] {
+        for busy in [0, size / 2, size - 1] {
+            let nodes = nodes(count);
+            let locks = manager(&nodes, || ROUND_TRIP);
+            let free = round_trips(cart(&locks, size).wait(TTL)).await;
+
+            find_busy(&nodes, busy, &[&locks]).await;
+            let after = round_trips(cart(&locks, size).wait(TTL)).await;
+            assert!(
+                after <= 2 * free,
+                "{count}, {size}, {busy}: {free}, {after}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn three_keys_and_a_last_attempt_stay_sequential() {
+    let nodes = nodes(1);
+    let locks = manager(&nodes, || ROUND_TRIP);
+    find_busy(&nodes, 2, &[&locks]).await;
+
+    assert_eq!(round_trips(cart(&locks, 3).wait(TTL)).await, 3);
+    assert_eq!(round_trips(cart(&locks, 12)).await, 12);
+}
+
+/// If both requested their keys together, each could get some of them, and both would fail.
+#[tokio::test(start_paused = true)]
+async fn one_of_two_racing_calls_without_wait_gets_all_keys() {
+    let _seeded = seeded(1);
+    let uneven = || Duration::from_millis(u64::from(1 + random().unwrap_or(0) % 4));
+    for count in [1, 5] {
+        for round in 0..100 {
+            let nodes = nodes(count);
+            let [one, other] = [(); 2].map(|()| manager(&nodes, uneven));
+            find_busy(&nodes, 11, &[&one, &other]).await;
+
+            let (one, other) = join(cart(&one, 12).acquire(), cart(&other, 12).acquire()).await;
+            assert!(
+                one.is_ok() != other.is_ok(),
+                "{count}, {round}: {one:?}, {other:?}"
+            );
+        }
+    }
+}
