@@ -3,7 +3,11 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 9] = [
+const EXCERPTS: [(&str, &[&str]); 10] = [
+    (
+        "docs/recipes/stored-cart.md",
+        &["tests/extended/docs/transactions/stored_cart.rs"],
+    ),
     (
         "docs/guide/locks.md",
         &["tests/extended/docs/real_servers/axum_app.rs"],

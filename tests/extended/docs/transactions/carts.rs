@@ -20,7 +20,7 @@ async fn theatre() -> (Fleet, Postgres, PgPool) {
 }
 
 /// Retries an error, as a client does.
-async fn buy(office: &mut Peer, cart: &str) -> String {
+pub(super) async fn buy(office: &mut Peer, cart: &str) -> String {
     let deadline = Instant::now() + 2 * DEADLINE;
     loop {
         office.write_line(cart);

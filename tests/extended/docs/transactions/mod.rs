@@ -12,6 +12,7 @@ mod once;
 mod refusal;
 mod relay;
 mod restore;
+mod stored_carts;
 mod totals;
 mod webhooks;
 mod without_redis;

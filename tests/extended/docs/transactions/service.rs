@@ -1,8 +1,9 @@
 //! A replica that tests can kill. It makes the calls of `calls.rs`, relays the outbox with the argument `relay`,
-//! sells carts with `carts`, or repeats a job with `nightly`.
+//! sells carts with `carts` or `stored-carts`, or repeats a job with `nightly`.
 
 mod box_office;
 mod calls;
+mod cart_shop;
 mod nightly;
 
 use calls::{pay, transfer, webhook};
@@ -32,8 +33,12 @@ async fn main() -> anyhow::Result<()> {
         start_relay(&locks, db);
         return std::future::pending().await;
     }
+    let is_control = args().any(|argument| argument == "control");
     if args().any(|argument| argument == "carts") {
-        return box_office::serve(&db, args().any(|argument| argument == "control")).await;
+        return box_office::serve(&db, is_control).await;
+    }
+    if args().any(|argument| argument == "stored-carts") {
+        return cart_shop::serve(&db, is_control).await;
     }
     tokio::try_join!(
         pay::call(db.clone()),
