@@ -4,6 +4,7 @@
 
 mod shop;
 
+use std::env::var;
 use std::net::TcpListener;
 
 use actix_web::dev::{Server, Service};
@@ -15,7 +16,8 @@ async fn respond(db: web::Data<PgPool>, request: HttpRequest) -> String {
     shop::respond(db.get_ref().clone(), request.path()).await
 }
 
-async fn start(db: PgPool, locks: LockManager) -> anyhow::Result<Server> {
+async fn start(database_url: &str, locks: LockManager) -> anyhow::Result<Server> {
+    let db = PgPool::connect(database_url).await?;
     locks.scope(create_table(&db)).await?;
 
     let server = HttpServer::new(move || {
@@ -35,9 +37,8 @@ async fn start(db: PgPool, locks: LockManager) -> anyhow::Result<Server> {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let db = PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
-    let first = start(db.clone(), LockManager::in_memory()).await?;
-    let second = start(db, LockManager::in_memory()).await?;
+    let first = start(&var("FIRST_DATABASE_URL")?, LockManager::in_memory()).await?;
+    let second = start(&var("SECOND_DATABASE_URL")?, LockManager::in_memory()).await?;
     tokio::try_join!(first, second)?;
     Ok(())
 }

@@ -42,8 +42,8 @@ async fn assert_separate_locks_and_no_work_cut_off(first: &str, second: &str) {
 async fn each_axum_server_has_its_own_manager() {
     lock_tests::require_own_process();
     assert!(PAGE.contains(include_str!("axum_app.rs")));
-    let postgres = Postgres::start();
-    let start = async || {
+    let databases = [Postgres::start(), Postgres::start()];
+    let start = async |postgres: &Postgres| {
         let db = PgPool::connect(&postgres.url()).await.unwrap();
         let app = build_app(db, LockManager::in_memory()).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -52,16 +52,18 @@ async fn each_axum_server_has_its_own_manager() {
         address
     };
 
-    assert_separate_locks_and_no_work_cut_off(&start().await, &start().await).await;
+    let (first, second) = (start(&databases[0]).await, start(&databases[1]).await);
+    assert_separate_locks_and_no_work_cut_off(&first, &second).await;
 }
 
 #[tokio::test]
 async fn each_actix_server_has_its_own_manager() {
     let layer = PAGE.split('`').find(|code| code.starts_with(".wrap_fn("));
     assert!(include_str!("actix_servers.rs").contains(layer.unwrap()));
-    let postgres = Postgres::start();
+    let databases = [Postgres::start(), Postgres::start()];
     let mut command = example("actix_servers");
-    command.env("DATABASE_URL", postgres.url());
+    command.env("FIRST_DATABASE_URL", databases[0].url());
+    command.env("SECOND_DATABASE_URL", databases[1].url());
 
     let mut servers = Peer::start(command);
     let (first, second) = (servers.line().await, servers.line().await);

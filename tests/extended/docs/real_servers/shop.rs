@@ -11,16 +11,16 @@ static GATE: Semaphore = Semaphore::const_new(0);
 
 #[distributed_lock(key = "seat", ttl = "30s", on_cancel = finish)]
 async fn sell(db: PgPool) -> anyhow::Result<()> {
-    let order = BEGUN.fetch_add(1, SeqCst);
+    BEGUN.fetch_add(1, SeqCst);
     GATE.acquire().await?.forget();
-    book(&db, order).await?;
+    book(&db).await?;
     BOOKED.fetch_add(1, SeqCst);
     Ok(())
 }
 
 /// Needs the table, and the manager after the client has gone.
-#[distributed_lock(key = "order:{order}", ttl = "30s", database = db, transaction = _tx)]
-async fn book(db: &PgPool, order: u8) -> anyhow::Result<()> {
+#[distributed_lock(key = "order", ttl = "30s", database = db, transaction = _tx)]
+async fn book(db: &PgPool) -> anyhow::Result<()> {
     Ok(())
 }
 
