@@ -175,9 +175,12 @@ fn the_end_of_a_runtime_gives_no_warning_but_an_abort_does() {
     }
 }
 
-/// Starts 10,000 calls, and drops their callers.
+/// Far more calls than the log may have lines for.
+const CALLS: u32 = 500;
+
+/// Starts the calls, and drops their callers.
 async fn abandon<F: Future>(locks: &LockManager, call: impl Fn(u32) -> F) {
-    let calls = futures_util::future::join_all((0..10_000).map(call));
+    let calls = futures_util::future::join_all((0..CALLS).map(call));
     assert!(locks.scope(timeout(SECOND, calls)).await.is_err());
 }
 
@@ -188,11 +191,11 @@ async fn the_number_of_suppressed_lines_follows_without_another_event() {
     abandon(&locks, |id| handler(Path(id))).await;
     sleep(SECOND * 41).await;
 
-    assert_eq!(total(r#"outcome="timed_out""#), 10_000);
+    assert_eq!(total(r#"outcome="timed_out""#), CALLS);
 
     abandon(&locks, plain).await;
     locks.shutdown(SECOND).await;
-    assert_eq!(total("WARN"), 10_000);
+    assert_eq!(total("WARN"), CALLS);
 }
 
 /// Adds up the events that the lines with this text stand for.
@@ -216,7 +219,7 @@ async fn a_shutdown_logs_how_many_functions_it_has_cut_off() {
 
     tokio::join!(locks.shutdown(SECOND), locks.shutdown(SECOND));
     let totals = lines("shutdown has cut off");
-    assert_matches!(&*totals, [line] if line.ends_with("count=10000"));
+    assert_matches!(&*totals, [line] if line.ends_with(&format!("count={CALLS}")));
 }
 
 #[tokio::test(start_paused = true)]

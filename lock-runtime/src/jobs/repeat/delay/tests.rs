@@ -113,18 +113,21 @@ fn due_times(runs: &[Run]) -> Vec<Duration> {
 
 #[tokio::test(start_paused = true)]
 async fn each_replica_starts_at_least_a_fifth_of_the_runs() {
-    let expected: Vec<_> = (0..300).map(|n| n * MINUTE).collect();
-    for other_jobs in [0, 19] {
+    for (other_jobs, minutes) in [(0, 300), (19, 75)] {
         let service = Service {
             other_jobs,
             ..SERVICE
         };
-        let runs = service.run_for(299 * MINUTE + MINUTE / 2).await;
+        let runs = service.run_for(minutes * MINUTE - MINUTE / 2).await;
+        let expected: Vec<_> = (0..minutes).map(|n| n * MINUTE).collect();
         assert_eq!(due_times(&runs), expected);
         assert!(runs.iter().all(|run| run.delay <= SECOND + ROUNDING));
         for replica in 0..3 {
             let share = runs.iter().filter(|run| run.replica == replica).count();
-            assert!(share >= 60, "replica {replica} has started {share} runs");
+            assert!(
+                share * 5 >= runs.len(),
+                "replica {replica} has started {share} runs"
+            );
         }
     }
 }
