@@ -94,6 +94,21 @@ async fn a_periodic_job_that_stops_leaves_the_job_around_it_unfinished() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_tick_job_that_stops_inside_a_periodic_one_stays_unfinished() {
+    #[distributed_lock(key = "billing", max_hold = "30d", tick = FIRST, lease = lease)]
+    async fn billing() {
+        until_shutdown(lease).await;
+    }
+    #[distributed_lock(key = "poll", every = "1h", max_hold = "30d")]
+    async fn poll() {
+        billing().await;
+    }
+
+    with_shutdown(poll()).await;
+    assert!(!is_done("billing").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn its_caller_hears_of_no_success_and_its_transaction_rolls_back() {
     #[distributed_lock(key = "rows", max_hold = "30d", tick = FIRST, lease = lease, database = db, transaction = tx)]
     async fn rows(db: &sqlx::PgPool, stops: Option<&LockManager>) -> Result<(), LockError> {

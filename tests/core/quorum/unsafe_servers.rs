@@ -3,7 +3,7 @@
 use lock_runtime::{LockManager, ShutdownReport};
 use lock_tests::servers::gateway::Gateway;
 use lock_tests::{
-    DEADLINE, Disk, Fleet, RedisServer, cycle, eventually, logs, patient_builder, ready,
+    Cluster, DEADLINE, Disk, Fleet, RedisServer, cycle, eventually, logs, patient_builder, ready,
 };
 
 fn server(maxmemory: &str, policy: &str) -> RedisServer {
@@ -236,4 +236,35 @@ async fn a_server_whose_policy_cannot_be_read_is_refused() {
             assert!(message.contains(part), "{message}");
         }
     }
+}
+
+#[tokio::test]
+async fn the_only_evicting_primary_of_a_cluster_stays_refused() {
+    let cluster = Cluster::start().await;
+    let evicting = cluster.owner_of("k");
+    evicting.set_config("maxmemory", "64mb");
+    evicting.set_config("maxmemory-policy", "allkeys-lru");
+    let locks = cluster.builder().build().unwrap();
+
+    // Meanwhile, the manager connects to the other primaries, and reads the topology again.
+    let is_refused_again = || async {
+        locks.lock("k").acquire().await.unwrap_err();
+        eprintln!("{:?}", evicting.command_stats());
+        evicting
+            .command_stats()
+            .get("hello")
+            .is_some_and(|count| *count >= 5)
+    };
+    lock_tests::eventually_async(DEADLINE, "it has reconnected", is_refused_again).await;
+    assert!(refusal(&locks).await.contains("evicts keys"));
+}
+
+#[tokio::test]
+async fn a_cluster_is_refused_without_the_number_of_its_replicas() {
+    let cluster = Cluster::start().await;
+    let url = cluster.url().replace("?replicas=0", "");
+
+    let error = patient_builder().node(url).build().unwrap_err();
+    assert!(error.to_string().contains("add replicas=N"), "{error}");
+    cycle(&cluster.manager().await, "k", DEADLINE).await;
 }

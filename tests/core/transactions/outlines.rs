@@ -180,6 +180,39 @@ async fn a_manager_for_tests_is_not_checked() {
 }
 
 #[tokio::test]
+#[expect(unsafe_code, reason = "the process has no other thread yet")]
+async fn in_memory_nodes_from_the_environment_are_checked() {
+    lock_tests::require_own_process();
+    unsafe { std::env::set_var("LOCK_NODES", "memory()") };
+    unsafe { std::env::set_var("LOCK_PREFIX", "shop:") };
+    let (postgres, db) = start().await;
+    let replica = || LockManager::from_env().unwrap();
+    replica().scope(pay(&db, 1)).await.unwrap();
+    postgres.query(EDIT);
+
+    let error = replica().scope(create_table(&db)).await.unwrap_err();
+    assert!(error.to_string().contains("has lost the key"), "{error}");
+}
+
+#[tokio::test]
+async fn a_migration_under_a_new_prefix_does_not_approve_it_for_the_service() {
+    let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
+    restart(&fleet, &db).await.unwrap();
+    alone().scope(pay(&db, 1)).await.unwrap();
+    // A binary for migrations lists its prefix, and has only the library's functions.
+    postgres.query(
+        "INSERT INTO lock_claims_v1 (key, owner, expires_ms)
+             SELECT key || 'shop:', owner, expires_ms FROM lock_claims_v1 WHERE key = 'lock-runtime:prefix:'
+             UNION ALL
+             SELECT 'shop:' || key, owner, expires_ms FROM lock_claims_v1 WHERE position(':lock_tests+lib ' IN key) > 0",
+    );
+
+    let service = fleet.builder().prefix("shop:").build().unwrap();
+    let error = service.scope(create_table(&db)).await.unwrap_err();
+    assert!(error.to_string().contains("none under `shop:`"), "{error}");
+}
+
+#[tokio::test]
 async fn a_retired_key_overrides_the_check_for_that_key_alone() {
     logs::capture();
     let (fleet, (postgres, db)) = (Fleet::start(1), start().await);

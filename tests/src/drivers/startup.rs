@@ -418,6 +418,22 @@ impl<D: Driver> Site<'_, D> {
             .expect_err("the edit is on the second page");
     }
 
+    /// The lost key's only record comes after a page of another key's records.
+    async fn check_records_behind_other_keys(&self) {
+        self.reset(&[
+            Function("e:", TOP_UP, "old:*:refund", LIVE),
+            Record("e:old:999:refund"),
+        ])
+        .await;
+        for number in 100..300 {
+            let key = format!("e:old:{number}:pay");
+            plant(self.db, &key, "ended", Some(LATER)).await;
+        }
+
+        let error = self.start("e:", "").await.expect_err("the key is edited");
+        assert!(error.contains("has lost the key `old:*:refund`"), "{error}");
+    }
+
     /// The only live record comes after a page of expired ones.
     async fn check_expired_records(&self) {
         self.reset(&[
@@ -445,5 +461,6 @@ pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
     site.check_second_prefixes().await;
     site.check_first_calls().await;
     site.check_many_rows().await;
+    site.check_records_behind_other_keys().await;
     site.check_expired_records().await;
 }

@@ -57,6 +57,19 @@ async fn a_renamed_field_or_a_removed_newtype_is_unreadable() {
 }
 
 #[tokio::test]
+async fn a_renamed_number_or_flag_is_unreadable_whatever_its_value() {
+    #[derive(Serialize, Deserialize)]
+    struct Refund {
+        total: Option<f64>,
+    }
+
+    for amount in [json!(-500), json!(12.5), json!(0), json!(false)] {
+        let stored = json!({"amount": amount});
+        assert!(!replays::<Refund>(stored).await, "{amount}");
+    }
+}
+
+#[tokio::test]
 async fn a_field_that_is_added_removed_or_aliased_still_replays() {
     for stored in [
         json!({"voucher": "A"}),

@@ -214,3 +214,18 @@ async fn a_last_attempt_that_fails_after_the_next_due_time_does_not_skip_it() {
         assert_eq!(due_times(&runs), expected, "{first_run_ms}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_replica_retries_a_run_that_fails_late_in_its_window() {
+    let service = Service {
+        catch_up: SECOND,
+        attempts: 2,
+        clocks: &[0],
+        first_run: SECOND * 3 / 4,
+        outcome: Err(()),
+        ..SERVICE
+    };
+
+    let runs = service.run_for(MINUTE / 2).await;
+    assert_eq!(due_times(&runs), [Duration::ZERO; 2]);
+}
