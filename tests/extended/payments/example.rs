@@ -2,7 +2,6 @@
 
 mod crash;
 mod failover;
-mod released;
 mod shop;
 
 use futures_util::future::join_all;
