@@ -5,7 +5,7 @@ use super::once_per::{balance, dialect, query};
 use super::{Connection, Driver};
 use crate::{RedisServer, patient_builder};
 use lock_runtime::transaction::{Database, Dialect};
-use lock_runtime::{LockError, distributed_lock};
+use lock_runtime::{LockError, LockManager, distributed_lock};
 use std::sync::Arc;
 
 pub(super) const TOP_UP: &str = concat!(module_path!(), "::top_up");
@@ -50,84 +50,149 @@ pub(super) async fn plant(db: &impl Database, key: &str, owner: &str, ends: Opti
     query(db, insert.leak()).await;
 }
 
-/// A name, its outlines in the table, further rows, and whether the call is refused.
-type Case<'a> = (&'a str, &'a [&'a str], &'a [(&'a str, Option<u64>)], bool);
+/// When a row's record ends, if it has one.
+const RECORD: Option<u64> = Some(LATER);
+const EXPIRED: Option<u64> = Some(1);
+const CLAIM: Option<u64> = None;
 
-/// Needs the table `account`.
-pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
-    let redis = RedisServer::start();
-    let (record, expired, claim) = (Some(LATER), Some(1), None);
-    let cases: [Case; 11] = [
-        (TOP_UP, &["topup:*:v1"], &[("topup:1:v1", record)], true),
-        (
-            TOP_UP,
-            &["top-up:*"],
-            &[("top-up:1", record), ("top-up:a:v1", record)],
-            true,
-        ),
-        (FEES, &["cron:fees"], &[("cron:fees", record)], true),
-        // 0.1.17 has written no outline.
-        (TOP_UP, &[], &[("topup:1:v1", record)], false),
-        (
-            "another::function",
-            &["topup:*:v1"],
-            &[("topup:1:v1", record)],
-            false,
-        ),
-        // A rollback returns to a known pair.
-        (
-            TOP_UP,
-            &["topup:*:v1", "top-up:*:v1"],
-            &[("topup:1:v1", record)],
-            false,
-        ),
-        // A method of the same name still has that outline.
-        (TOP_UP, &["job:fees"], &[("job:fees", record)], false),
-        (
-            TOP_UP,
-            &["topup:*:v1"],
-            &[("topup:1:v1", claim), ("topup:2:v1", expired)],
-            false,
-        ),
-        (TOP_UP, &["topup:*:v1"], &[("topup:1:v2", record)], false),
-        (
-            TOP_UP,
-            &["topup:*:v1"],
-            &[("topup:1:v1", record), ("top-up:2:v1", record)],
-            false,
-        ),
-        (FEES, &["cron:fees"], &[("cron:fees:2", record)], false),
-    ];
-    for (case, (name, outlines, rows, is_refused)) in cases.into_iter().enumerate() {
-        let prefix = format!("case {case}:");
-        for outline in outlines {
-            plant(
-                db,
-                &format!("{prefix}lock-runtime:outline:{name} = {outline}"),
-                "outline",
-                None,
-            )
-            .await;
+/// What precedes the function in its row, and that row's owner.
+type Format = (&'static str, &'static str);
+
+const FORMAT_7: Format = ("", "outline");
+const TODAY: Format = ("lock_tests+lib ", "outline live");
+
+struct Case {
+    name: &'static str,
+    function: &'static str,
+    /// The function's outlines in the table.
+    outlines: &'static [&'static str],
+    formats: &'static [Format],
+    rows: &'static [(&'static str, Option<u64>)],
+    is_refused: bool,
+}
+
+/// The other cases differ from this one.
+const EDITED: Case = Case {
+    name: "an edited key",
+    function: TOP_UP,
+    outlines: &["topup:*:v1"],
+    formats: &[FORMAT_7, TODAY],
+    rows: &[("topup:1:v1", RECORD)],
+    is_refused: true,
+};
+
+const CASES: &[Case] = &[
+    EDITED,
+    Case {
+        name: "an added suffix that an old record also has",
+        outlines: &["top-up:*"],
+        rows: &[("top-up:1", RECORD), ("top-up:a:v1", RECORD)],
+        ..EDITED
+    },
+    Case {
+        name: "a job's edited key",
+        function: FEES,
+        outlines: &["cron:fees"],
+        rows: &[("cron:fees", RECORD)],
+        ..EDITED
+    },
+    Case {
+        name: "records from before format 7, without an outline",
+        outlines: &[],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "another function's key",
+        function: "another::function",
+        formats: &[FORMAT_7],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "a rollback to a known key",
+        outlines: &["topup:*:v1", "top-up:*:v1"],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "a key that another function still has",
+        outlines: &["job:fees"],
+        rows: &[("job:fees", RECORD)],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "only a claim and an expired record",
+        rows: &[("topup:1:v1", CLAIM), ("topup:2:v1", EXPIRED)],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "a record that does not fit the lost key",
+        rows: &[("topup:1:v2", RECORD)],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "a new key that already has records",
+        rows: &[("topup:1:v1", RECORD), ("top-up:2:v1", RECORD)],
+        is_refused: false,
+        ..EDITED
+    },
+    Case {
+        name: "a record that only starts with a job's lost key",
+        function: FEES,
+        outlines: &["cron:fees"],
+        rows: &[("cron:fees:2", RECORD)],
+        is_refused: false,
+        ..EDITED
+    },
+];
+
+impl Case {
+    async fn plant(&self, db: &impl Database, prefix: &str, (unit, owner): Format) {
+        let function = self.function;
+        for outline in self.outlines {
+            let key = format!("{prefix}lock-runtime:outline:{unit}{function} = {outline}");
+            plant(db, &key, owner, None).await;
         }
-        for (key, ends) in rows {
+        for (key, ends) in self.rows {
             plant(db, &format!("{prefix}{key}"), "ended", *ends).await;
         }
+    }
 
-        let builder = patient_builder().node(redis.url()).prefix(prefix);
-        let (locks, before) = (builder.build().expect("it is valid"), balance(db).await);
+    async fn check<D: Driver>(&self, db: &Arc<D::Pool>, locks: &LockManager, name: &str) {
+        let before = balance(db).await;
         for _ in 0..2 {
-            let result = match name {
+            let result = match self.function {
                 FEES => locks.scope(fees::<D>(db)).await,
                 _ => locks.scope(top_up::<D>(db, 1)).await,
             };
             match result {
-                Err(error @ LockError::TransactionRefused { .. }) if is_refused => {
-                    let change = format!("has lost the key `{}`", outlines[0]);
-                    assert!(error.to_string().contains(&change), "{case}: {error}");
+                Err(error @ LockError::TransactionRefused { .. }) if self.is_refused => {
+                    let change = format!("has lost the key `{}`", self.outlines[0]);
+                    assert!(error.to_string().contains(&change), "{name}: {error}");
                 }
-                result => assert!(result.is_ok() && !is_refused, "{case}: {result:?}"),
+                result => assert!(result.is_ok() && !self.is_refused, "{name}: {result:?}"),
             }
         }
-        assert_eq!(balance(db).await == before, is_refused, "{case}");
+        assert_eq!(balance(db).await == before, self.is_refused, "{name}");
+    }
+}
+
+/// Needs the table `account`.
+pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
+    let redis = RedisServer::start();
+    for (number, case) in CASES.iter().enumerate() {
+        for (variant, format) in case.formats.iter().enumerate() {
+            let prefix = format!("case {number}.{variant}:");
+            case.plant(db, &prefix, *format).await;
+
+            let builder = patient_builder().node(redis.url()).prefix(prefix);
+            let locks = builder.build().expect("it is valid");
+            let name = format!("{}, with {format:?}", case.name);
+            case.check::<D>(db, &locks, &name).await;
+        }
     }
 }
