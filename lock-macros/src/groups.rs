@@ -47,6 +47,14 @@ pub(crate) fn with_visible_groups_before_body(item: &TokenStream) -> TokenStream
     rebuilt
 }
 
+/// Unwraps the invisible groups that `macro_rules!` puts around an expression.
+pub(crate) fn without_group(value: Expr) -> Expr {
+    match value {
+        Expr::Group(group) => without_group(*group.expr),
+        value => value,
+    }
+}
+
 pub(crate) fn has_invisible(tokens: &TokenStream) -> bool {
     tokens.clone().into_iter().any(|tree| match tree {
         TokenTree::Group(group) => {

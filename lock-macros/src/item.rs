@@ -12,8 +12,7 @@ use syn::{
     Signature, Stmt, Token, Visibility, token,
 };
 
-use crate::groups::with_visible_groups;
-use crate::key::without_group;
+use crate::groups::{with_visible_groups, without_group};
 use crate::span::generated_at;
 
 /// A function that can be guarded.

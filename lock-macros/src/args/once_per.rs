@@ -11,7 +11,8 @@ use syn::{Error, Expr, Ident, Result};
 
 use super::conflicts::{has, max_hold_below_ttl};
 use super::{Draft, Options, Time, Wait, synonyms};
-use crate::key::{SerializedKey, without_group};
+use crate::groups::without_group;
+use crate::key::SerializedKey;
 
 pub(super) const ACCEPTED: [&str; 18] = [
     "once_per",

@@ -9,7 +9,8 @@ use syn::{Error, Expr, Ident, Result, Token};
 use super::{
     ARGUMENTS, Args, Draft, InvalidArgs, OnBusy, conflicts, idempotency, once_per, synonyms,
 };
-use crate::key::{Keys, with_rollout_note, without_group};
+use crate::groups::without_group;
+use crate::key::{Keys, with_rollout_note};
 
 #[derive(Default)]
 pub(super) struct Reader {

@@ -1,4 +1,4 @@
-//! Decides what [`open`](super::tries::open) does after a failed attempt.
+//! Decides whether a failed attempt is repeated, at startup and in [`open`](super::tries::open).
 
 use std::time::Duration;
 
@@ -8,6 +8,9 @@ use super::limits::RowWait;
 /// The minimum time before serialization failures make a call check for locked rows, which can end it with `Busy`. This
 /// applies even if `wait` is shorter.
 const MIN_CONTENTION_WAIT: Duration = Duration::from_millis(500);
+
+/// The number of retries at startup if the database is locked. In SQLite, each attempt waits for the busy timeout.
+pub(super) const MAX_RETRIES: usize = 5;
 
 /// What an attempt knows about table-level locks. PostgreSQL returns the same error for a locked table as for a locked
 /// row, but only a locked row means that another caller holds the key.

@@ -18,8 +18,7 @@ use tokio::sync::OnceCell;
 
 use super::failure::{Cause, refused};
 use super::limits::{Limits, RowWait};
-use super::retry::TableLock;
-use super::table::MAX_RETRIES;
+use super::retry::{MAX_RETRIES, TableLock};
 use super::tries::{FirstStatements, open};
 use super::{Database, DatabaseError, PoolWatch, Session};
 use crate::error::LockError;
