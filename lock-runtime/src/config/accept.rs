@@ -4,8 +4,9 @@ use super::LockManagerBuilder;
 use super::mistakes::trim_wrapping;
 use super::node_spec::ParsedNode;
 use crate::error::ConfigError;
+use crate::key::retired::retired_form;
 use crate::node::redis::Endpoint;
-use crate::node::risks::{Risk, RiskSettings, Risks, retired_form};
+use crate::node::risks::{Risk, RiskSettings, Risks};
 
 const NO_PREFIX: &str = "it is unset or empty. A service that has run without a prefix must stay without one, or its \
     jobs and payments run again";
@@ -64,7 +65,6 @@ impl LockManagerBuilder {
         let is_for_tests = self.nodes_from_env == 0 && nodes.iter().all(is_in_memory);
         let settings = RiskSettings {
             accepted: self.read_accepted()?,
-            retired: self.retired.iter().cloned().collect(),
             lacks_prefix: self.prefix.is_empty() && !self.allows_empty_prefix && !is_for_tests,
             lacks_replicas: nodes.iter().any(lacks_replicas),
             is_for_tests,

@@ -1,15 +1,10 @@
-//! Lists of keys: those of an attribute with a loop, and the few that a log line shows.
-
-use std::fmt;
+//! The keys of an attribute with a loop.
 
 use super::LockKey;
-use crate::util::fmt::Escaped;
 
 /// The most lock keys of one attribute, including duplicates. They often come from a client, and are locked before the
 /// body can validate them.
 pub(crate) const MAX_ATTRIBUTE_KEYS: usize = 1024;
-
-const MAX_SHOWN: usize = 4;
 
 /// Collects the keys of an attribute with a loop.
 #[derive(Debug, Default)]
@@ -38,33 +33,5 @@ impl KeyList {
     #[must_use]
     pub fn into_keys(self) -> Vec<LockKey> {
         self.0
-    }
-}
-
-/// Formats the first few keys.
-pub(crate) struct FirstKeys<'a>(pub(crate) &'a [LockKey]);
-
-impl fmt::Display for FirstKeys<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, key) in self.0.iter().take(MAX_SHOWN).enumerate() {
-            let separator = if index == 0 { "" } else { ", " };
-            write!(f, "{separator}{}", Escaped(key.as_str()))?;
-        }
-        match self.0.len().saturating_sub(MAX_SHOWN) {
-            0 => Ok(()),
-            more => write!(f, " and {more} more"),
-        }
-    }
-}
-
-impl fmt::Debug for FirstKeys<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut list = f.debug_list();
-        list.entries(self.0.iter().take(MAX_SHOWN));
-        if self.0.len() > MAX_SHOWN {
-            list.finish_non_exhaustive()
-        } else {
-            list.finish()
-        }
     }
 }

@@ -124,18 +124,10 @@ impl Risks {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RiskSettings {
     pub(crate) accepted: Risks,
-    /// The result keys that no function uses any more, each in its [`retired_form`].
-    pub(crate) retired: BTreeSet<String>,
     /// Whether the prefix is empty, although the code has not chosen that.
     pub(crate) lacks_prefix: bool,
     /// Whether the node is a Sentinel group or a Cluster without `replicas=`.
     pub(crate) lacks_replicas: bool,
     /// Whether all nodes are in memory, and were added in code.
     pub(crate) is_for_tests: bool,
-}
-
-/// Returns the outline with `_` for each character that could have a meaning in a list, a shell, YAML or an env file.
-pub(crate) fn retired_form(outline: &str) -> String {
-    let is_special = |it: char| !it.is_alphanumeric() && !"-.:/".contains(it);
-    outline.replace(is_special, "_")
 }

@@ -17,7 +17,7 @@ use tracing::subscriber::NoSubscriber;
 
 use super::{AcquisitionOutcome, Watched, contain_panic, log};
 use crate::key::LockKey;
-use crate::key::list::FirstKeys;
+use crate::key::first_keys::FirstKeys;
 use crate::util::time;
 
 /// Whether a tracing subscriber is active. Without one, tracing forwards its events to the `log` crate.

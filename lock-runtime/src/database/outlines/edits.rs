@@ -6,7 +6,7 @@ use super::keys::{fits, sample};
 use super::known::Known;
 use super::program::{Program, Refusal};
 use crate::database::{DatabaseError, Session};
-use crate::node::risks::retired_form;
+use crate::key::retired::retired_form;
 use crate::registry::{self, Registered};
 use crate::telemetry::log;
 use crate::util::fmt::{Escaped, shortened};
@@ -24,7 +24,7 @@ impl Program<'_> {
         session: &mut impl Session,
         known: &[Known],
     ) -> Result<Option<Refusal>, DatabaseError> {
-        let (prefix, retired) = (&self.quorum.prefix, &self.quorum.risks.retired);
+        let (prefix, retired) = (&self.quorum.prefix, &self.quorum.retired_keys);
         let is_retired = |outline: &str| retired.contains(&retired_form(outline));
         if let Some(key) = self.outlines.iter().find(|it| is_retired(it)) {
             log!(
@@ -107,7 +107,7 @@ impl Program<'_> {
     }
 
     fn explain_edit(&self, lost: &[&Known], gained: &[Gained]) -> String {
-        let mut retired = self.quorum.risks.retired.clone();
+        let mut retired = self.quorum.retired_keys.clone();
         retired.retain(|key| self.outlines.iter().all(|it| retired_form(it) != *key));
         retired.extend(lost.iter().map(|row| retired_form(&row.outline)));
         let retired = Vec::from_iter(retired).join(",");
