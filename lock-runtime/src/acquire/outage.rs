@@ -87,16 +87,7 @@ impl WaitingCaller<'_> {
         let error = match outage.check_and_probe(quorum) {
             Some(error) => error,
             None => match attempt.await {
-                Err(NotAcquired::Error(LockError::NoQuorum {
-                    key,
-                    reason,
-                    votes,
-                    cause,
-                    ..
-                })) => {
-                    let error = cause
-                        .error(&key, format!("not acquired: {reason}"), votes)
-                        .with_verb();
+                Err(NotAcquired::Error(error @ LockError::NoQuorum { .. })) => {
                     // After a rejection, the nodes are still serving other calls, so only this one continues without them.
                     if !error.was_rejected() {
                         outage.0.locked().get_or_insert_with(|| LastFailure {

@@ -85,13 +85,10 @@ pub(crate) async fn list(
         Some(listing) if listing.has_quorum || has_database => {
             return Ok(listing);
         }
-        Some(listing) => (
-            "not listed: too few lock nodes can be searched",
-            listing.failed_nodes,
-        ),
-        None => ("not listed: the lock manager has stopped", Vec::new()),
+        Some(listing) => ("too few lock nodes can be searched", listing.failed_nodes),
+        None => ("the lock manager has stopped", Vec::new()),
     };
-    Err(LockError::no_quorum(&pattern, reason, votes).with_verb())
+    Err(LockError::no_quorum(&pattern, reason, votes))
 }
 
 async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listing {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::redact::can_follow_key;
 use super::{LockError, NodeVote};
 use crate::key::LockKey;
 
@@ -30,26 +29,7 @@ impl NoQuorumCause {
             reason: reason.into(),
             votes,
             cause: self,
-            has_verb: false,
         }
-    }
-}
-
-impl LockError {
-    /// Marks the reason of a `NoQuorum` as continuing the words ``lock `key` ``, as "not acquired" does. The message links
-    /// any other reason with "is not available".
-    pub(crate) fn with_verb(mut self) -> Self {
-        if let Self::NoQuorum {
-            reason, has_verb, ..
-        } = &mut self
-        {
-            debug_assert!(
-                can_follow_key(reason),
-                "a log would keep the key before: {reason}"
-            );
-            *has_verb = true;
-        }
-        self
     }
 }
 

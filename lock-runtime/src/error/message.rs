@@ -41,7 +41,9 @@ impl LockError {
                 let due_in = HumanDuration(*due_in);
                 write!(f, "{lock} is not due: the job may run in {due_in}")
             }
-            Self::NoQuorum { reason, .. } => lock.without_quorum(f, reason, self),
+            Self::NoQuorum { reason, votes, .. } => {
+                write!(f, "{lock:#} is not available: {reason}{}", Listed(votes))
+            }
             Self::Lost {
                 elapsed,
                 reason,
@@ -190,18 +192,6 @@ impl Subject<'_> {
                 "{self:#} not acquired: the lock manager is shutting down"
             )
         }
-    }
-
-    /// Most reasons continue the sentence, as in "lock not acquired". The others need words between them and the key.
-    fn without_quorum(
-        &self,
-        f: &mut fmt::Formatter<'_>,
-        reason: &str,
-        error: &LockError,
-    ) -> fmt::Result {
-        let has_verb = matches!(error, LockError::NoQuorum { has_verb: true, .. });
-        let link = if has_verb { "" } else { "is not available: " };
-        write!(f, "{self:#} {link}{reason}{}", Listed(error.votes()))
     }
 }
 

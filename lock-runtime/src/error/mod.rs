@@ -108,8 +108,6 @@ pub enum LockError {
         votes: Vec<NodeVote>,
         #[doc(hidden)]
         cause: NoQuorumCause,
-        #[doc(hidden)]
-        has_verb: bool,
     },
 
     /// The lock was lost, and the function was cancelled if it was running.

@@ -8,30 +8,21 @@ use crate::key::LockKey;
 use crate::util::fmt::shortened;
 
 /// The words that follow ``lock `key` `` in the messages of `message.rs`. A test has every kind of error.
-const AFTER_KEY: [&str; 25] = [
+const AFTER_KEY: [&str; 16] = [
     "cannot commit: ",
-    "did not pass its point of no return",
     "had expired before it was released",
-    "has a result that ",
     "has an unreadable record: ",
     "has no answer, ",
-    "has no confirmed ",
-    "has no mark, ",
     "is busy: held by ",
     "is in doubt: ",
     "is not available: ",
     "is not due: ",
     "is not needed: ",
-    "may stay in doubt, ",
-    "may still be in doubt, ",
-    "not acquired",
+    "not acquired: ",
     "not confirmed by ",
-    "not listed: ",
-    "not renewed by ",
     "was already lost when ",
     "was already used for another request",
     "was lost after ",
-    "was not cleared: ",
     "was released early: ",
     "was rolled back: ",
 ];
@@ -86,8 +77,8 @@ fn after_own_key<'a>(before: &str, after: &'a str) -> Option<&'a str> {
     is_own.then_some(rest)
 }
 
-/// Whether [`without_keys`] recognizes a message in which this text follows the key.
-pub(super) fn can_follow_key(text: &str) -> bool {
+/// Whether one of this crate's messages continues with this text after its key.
+fn can_follow_key(text: &str) -> bool {
     AFTER_KEY.iter().any(|words| text.starts_with(words))
 }
 

@@ -112,8 +112,8 @@ impl Lease {
                     .await
             }
             _ => {
-                let reason = "has no mark, because an earlier `point_of_no_return` was cancelled; call the function again";
-                return Err(LockError::no_quorum(&key, reason, Vec::new()).with_verb());
+                let reason = "an earlier `point_of_no_return` was cancelled before it had stored the in-doubt marker; call the function again";
+                return Err(LockError::no_quorum(&key, reason, Vec::new()));
             }
         };
         match marked {

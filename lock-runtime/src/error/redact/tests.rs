@@ -55,8 +55,7 @@ fn next(error: &LockError, key: LockKey) -> Option<LockError> {
 fn errors(key: &LockKey) -> Vec<String> {
     let key = || key.clone();
     let first = LockError::busy(&key(), Duration::ZERO, Vec::new());
-    let with_verb = LockError::no_quorum(&key(), "not listed: the end", Vec::new()).with_verb();
-    let errors = std::iter::successors(Some(first), |error| next(error, key())).chain([with_verb]);
+    let errors = std::iter::successors(Some(first), |error| next(error, key()));
     let of_releases = [
         ReleaseError::Expired { key: key() },
         ReleaseError::NotOwner {

@@ -152,9 +152,7 @@ impl Quorum {
                 votes,
                 cause,
                 ..
-            } => cause
-                .error(key, format!("was not cleared: {reason}"), votes)
-                .with_verb(),
+            } => cause.error(key, format!("it was not cleared, because {reason}"), votes),
             error => error,
         })
     }

@@ -96,7 +96,7 @@ impl Marks {
                 age,
             }),
             None if is_stored(replies) => Ok(()),
-            None => Err(self.failed(replies, NOT_STORED).with_verb()),
+            None => Err(self.failed(replies, NOT_STORED)),
         })?;
         check_lease()?;
         unconfirmed.0 = None;
@@ -129,7 +129,7 @@ impl Marks {
         inbox.wait_for_all().await;
         inbox.read(|replies| match replies {
             _ if has_majority(replies) => Ok(()),
-            _ => Err(self.failed(replies, NOT_DELETED).with_verb()),
+            _ => Err(self.failed(replies, NOT_DELETED)),
         })
     }
 
@@ -198,10 +198,11 @@ impl Marks {
     }
 }
 
-const NOT_STORED: &str = "did not pass its point of no return, because too few lock nodes have stored the mark; try again";
+const NOT_STORED: &str = "the call did not pass its point of no return, because too few lock nodes have stored the in-doubt marker; try again";
 const NOT_ASKED: &str =
     "too few lock nodes have answered the search for an in-doubt marker; try again";
-const NOT_DELETED: &str = "may stay in doubt, because too few lock nodes have deleted its mark";
+const NOT_DELETED: &str =
+    "it may stay in doubt, because too few lock nodes have deleted its in-doubt marker";
 
 fn is_stored(replies: &[Reply]) -> bool {
     count(replies, |answer| {

@@ -107,7 +107,7 @@ impl Quorum {
             match self.attempt(&request, Strategy::AllAtOnce).await {
                 Err(NotAcquired::Error(error)) if error.is_busy() && attempts.next().is_some() => {}
                 Err(NotAcquired::Error(LockError::NoQuorum { votes, .. })) => {
-                    return Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes).with_verb());
+                    return Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes));
                 }
                 ended => return ended.map_err(|error| error.into_error(key)),
             }
@@ -132,12 +132,15 @@ impl Quorum {
             let vote = (&answer.err()?).into();
             Some(NodeVote { node, vote })
         });
-        Err(LockError::no_quorum(key, NO_QUORUM_REASON, failed.collect()).with_verb())
+        Err(LockError::no_quorum(
+            key,
+            NO_QUORUM_REASON,
+            failed.collect(),
+        ))
     }
 }
 
-const NO_QUORUM_REASON: &str =
-    "has no confirmed request for a run, because too few lock nodes have answered; try again";
+const NO_QUORUM_REASON: &str = "too few lock nodes have confirmed the request for a run; try again";
 
 /// Parses one node's rerun requests, skipping malformed and expired lines.
 fn parse_reruns(value: &Holder) -> impl Iterator<Item = (LockKey, Rerun)> {

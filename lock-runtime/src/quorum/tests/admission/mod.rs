@@ -394,7 +394,7 @@ async fn only_a_rejected_call_continues_without_redis() {
     assert!(join_all(calls).await.contains(&false));
     let log = lock_tests::logs::captured();
     assert!(
-        log.contains("lock not acquired: the lock nodes are overloaded, so"),
+        log.contains("lock is not available: the lock nodes are overloaded, so"),
         "{log}"
     );
     assert!(was_granted(format!("{OTHER_SHARD}k")).await);
