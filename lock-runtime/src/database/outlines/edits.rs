@@ -18,6 +18,32 @@ struct Gained {
     has_records: bool,
 }
 
+/// A build that has gained some keys, and has lost others that have records.
+#[derive(Clone, Copy, Debug)]
+struct Edit {
+    /// Whether a gained key has no row. Otherwise, this build has started before.
+    has_new_key: bool,
+    /// Whether a lost key belongs to a function that has not gained one.
+    has_removed_function: bool,
+}
+
+impl Edit {
+    fn stops_startup(self) -> bool {
+        self.has_new_key
+    }
+
+    /// Decides about one function that has gained a key. `has_records` describes that key.
+    fn fails_calls(self, has_lost_own_key: bool, has_records: bool) -> bool {
+        match (self.has_new_key, self.has_removed_function) {
+            // Any function that has gained a key may replace the one that is gone.
+            (true, true) => true,
+            (true, false) => has_lost_own_key,
+            // If the returning key has records, it was retired, and the two keys are different work.
+            (false, _) => has_lost_own_key && !has_records,
+        }
+    }
+}
+
 impl Program<'_> {
     pub(super) async fn check_keys(
         &self,
@@ -34,7 +60,7 @@ impl Program<'_> {
             );
         }
 
-        let mut gained = self.gained(session, known).await?;
+        let gained = self.gained(session, known).await?;
         if gained.is_empty() {
             return Ok(None);
         }
@@ -55,24 +81,28 @@ impl Program<'_> {
         }
 
         let reason = self.explain_edit(&lost, &gained);
-        let stops_startup = gained.iter().any(|it| !it.has_row);
-        // Any function that has gained a key may replace one that is gone.
-        if !stops_startup || lost.iter().all(|row| is_edited(row)) {
-            gained.retain(|it| lost.iter().any(|row| row.is_of(it.function)));
-        }
-        if !stops_startup {
+        let edit = Edit {
+            has_new_key: gained.iter().any(|it| !it.has_row),
+            has_removed_function: lost.iter().any(|row| !is_edited(row)),
+        };
+        if !edit.stops_startup() {
             log!(
                 warn,
                 reason,
                 "this build starts only because it has started before"
             );
-            // If the returning key has records, it was retired, and the two keys are different work.
-            gained.retain(|it| !it.has_records);
         }
-        Ok((!gained.is_empty()).then(|| Refusal {
-            outlines: gained.iter().map(|it| it.function.outline).collect(),
+
+        let fails = |it: &&Gained| {
+            let has_lost_own_key = lost.iter().any(|row| row.is_of(it.function));
+            edit.fails_calls(has_lost_own_key, it.has_records)
+        };
+        let failing = gained.iter().filter(fails);
+        let outlines: BTreeSet<_> = failing.map(|it| it.function.outline).collect();
+        Ok((!outlines.is_empty()).then_some(Refusal {
+            outlines,
             reason,
-            stops_startup,
+            stops_startup: edit.stops_startup(),
         }))
     }
 
@@ -128,4 +158,30 @@ impl Program<'_> {
 fn list(outlines: BTreeSet<&str>) -> String {
     let quoted: Vec<_> = outlines.into_iter().map(|it| format!("`{it}`")).collect();
     Escaped(&shortened(&quoted.join(", "))).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Edit;
+
+    #[test]
+    fn each_kind_of_edit_fails_the_right_calls() {
+        // Whether a function has lost its own key, and whether its gained key has records.
+        let functions = [(true, false), (true, true), (false, false), (false, true)];
+        for (has_new_key, has_removed_function, stops_startup, failures) in [
+            (true, true, true, [true, true, true, true]),
+            (true, false, true, [true, true, false, false]),
+            (false, true, false, [true, false, false, false]),
+            (false, false, false, [true, false, false, false]),
+        ] {
+            let edit = Edit {
+                has_new_key,
+                has_removed_function,
+            };
+            assert_eq!(edit.stops_startup(), stops_startup, "{edit:?}");
+
+            let fails = |(has_lost, has_records)| edit.fails_calls(has_lost, has_records);
+            assert_eq!(functions.map(fails), failures, "{edit:?}");
+        }
+    }
 }
