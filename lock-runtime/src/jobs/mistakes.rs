@@ -6,9 +6,9 @@ use crate::error::{LastRun, LockError};
 use crate::lease::inner_jobs::InnerJobs;
 use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
-use crate::options::{LockOptions, check_unit};
+use crate::options::{LockOptions, Timetable, check_unit};
 use crate::quorum::Schedule;
-use crate::telemetry::{CALL_LINES, SETTING_LINES, log};
+use crate::telemetry::{CALL_LINES, SETTING_LINES, log, log_or_print};
 use crate::util::fmt::HumanDuration;
 use crate::util::mutex::Locked;
 
@@ -98,6 +98,24 @@ pub(super) fn check_repeated_inner_job(options: &LockOptions) {
             name,
             outer,
             "inner job skipped, because this run has just completed the same key and tick; put the item's id into the key, or call a shared step only once"
+        );
+    }
+}
+
+/// Warns if a `cron` expression names a day that some months lack.
+pub(super) fn warn_of_skipped_months(options: &LockOptions) {
+    if let Some(Timetable { calendar, .. }) = options.timetable()
+        && calendar.skips_short_months()
+        && SETTING_LINES
+            .may_log(options.name, "short months")
+            .is_some()
+    {
+        let (name, cron) = (options.name, calendar.to_string());
+        log_or_print!(
+            warn,
+            name,
+            cron,
+            "the schedule skips each month that lacks its day; for the last day of every month, write `L`, and switch early in a month, because `L` just after a run runs that month twice"
         );
     }
 }
