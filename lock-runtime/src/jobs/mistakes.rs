@@ -183,7 +183,7 @@ fn warn_of_shared_key(options: &LockOptions, other: &str) {
             warn,
             job,
             other,
-            "two jobs share a key, so one of them may never run; give each job its own key, but keep the key if both are the same job, or it runs twice"
+            "two jobs share a key, or one job is called with two schedules or zones, so one of them may never run; give each job its own key, but keep the key if both are the same job, or it runs twice"
         );
     }
 }
