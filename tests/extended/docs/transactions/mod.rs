@@ -8,6 +8,7 @@ mod erasure;
 mod extension;
 mod handler;
 mod long_form;
+mod lookup;
 mod once;
 mod refusal;
 mod relay;
