@@ -21,8 +21,8 @@
 //! 2. If the work is already done, it commits and returns the stored outcome. This commit waits for the disk and for
 //!    synchronous standbys, because the original commit may not have reached them.
 //! 3. Otherwise, it commits the claim without waiting for the disk, and begins the body's transaction. With
-//!    `redis = optional` or SQLite, it keeps the first transaction open instead, so the rows stay locked and later
-//!    callers wait for them.
+//!    `once_per`, `redis = optional` or SQLite, it keeps the first transaction open instead, so the rows stay locked
+//!    and later callers wait for them.
 //! 4. After the body, one statement replaces the owner and writes the idempotency record. It fails if the owner has
 //!    changed, so the latest claim wins without relying on clocks. It also fails if the row has a new record, except
 //!    for an in-doubt marker, which it replaces.
@@ -39,15 +39,16 @@
 //! | Waiting for a locked row or table | `wait` plus one `ttl` | `RolledBack` |
 //! | Committing | One `ttl` or 10 s, whichever is longer | `CommitUnknown` |
 //!
-//! With `redis = optional` and no enclosing lock, a PostgreSQL row that is still locked after `wait` causes `Busy`.
+//! With `once_per` or `redis = optional`, a PostgreSQL row that is still locked after `wait` causes `Busy`, unless the
+//! call has an enclosing lock.
 //!
 //! If its pool is known to be unreachable, a call first releases its lock and waits for a connection without it, so
 //! that other replicas can proceed. It then acquires the lock again within the rest of `wait`. This does not apply to
 //! jobs or to calls with `hold_at_least`.
 //!
 //! While it waits for a row in PostgreSQL, a call returns its connection to the pool once one holder has blocked it for
-//! 250 ms. With `redis = optional`, the row can pass from holder to holder more quickly than that. The call then keeps
-//! its connection for up to the rest of `wait`, clamped to between 350 ms and 5.6 s per attempt.
+//! 250 ms. With `once_per` or `redis = optional`, the row can pass from holder to holder more quickly than that. The
+//! call then keeps its connection for up to the rest of `wait`, clamped to between 350 ms and 5.6 s per attempt.
 //!
 //! A PostgreSQL connection is closed if it stops responding or its server becomes read-only. Dropping a caller does not
 //! abandon its commit, which keeps its pooled connection until it completes or times out.
@@ -56,9 +57,9 @@
 //! synchronous standby. This limits the server-side connections to twice the pool's size. The limit does not hold after
 //! `SET ROLE`, because that role cannot see the login role's waiting commits.
 //!
-//! With `redis = optional`, a call sets `idle_in_transaction_session_timeout` and `tcp_user_timeout` for its
-//! transaction. Behind a pooler or on a Unix socket, neither timeout covers a process that freezes while receiving a
-//! large result.
+//! With `once_per` or `redis = optional`, a call sets `idle_in_transaction_session_timeout` and `tcp_user_timeout` for
+//! its transaction. Behind a pooler or on a Unix socket, neither timeout covers a process that freezes while receiving
+//! a large result.
 //!
 //! # Jobs during a Redis outage
 //!

@@ -1,5 +1,5 @@
--- The claim for `redis = optional`, where the body continues the claim's transaction. `{claim}` is `claim.sql`, and
--- $4 is the transaction's idle timeout in milliseconds. Every parameter is a `bytea`, so `encode` turns $4 into text.
+-- The claim for `once_per` and `redis = optional`, where the body continues the claim's transaction.
+-- `{claim}` is `claim.sql`, and $4 is the transaction's idle timeout in milliseconds. Every parameter is a `bytea`, so `encode` turns $4 into text.
 -- $5 is how many milliseconds the call's idempotency record will be kept.
 --
 -- The added condition is always true, and is only there to change the settings. `count(*)` makes it wait until all
