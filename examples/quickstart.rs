@@ -21,7 +21,7 @@ async fn update(id: u64) -> Result<String, LockError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    println!("Updates order 1 twice at once, and order 2. LOCK_NODES lists the Redis servers.");
+    println!("Three calls start at once: two for order 1, and one for order 2.");
 
     let locks = if env::var_os("LOCK_NODES").is_some() {
         LockManager::from_env()?
