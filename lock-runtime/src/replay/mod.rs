@@ -63,14 +63,14 @@ async fn check<E: Debug>(
         Ok(Err(error)) => Some(format!("The calls returned an error: {error:?}")),
         Err(panic) => Some(format!("The calls {}", panic_text(&*panic))),
     };
-    let noted = mem::take(&mut *notes.0.locked());
+    let seen = mem::take(&mut *notes.0.locked());
     let records = opaque_future(test_table::list(database)).await;
     let records = records.map_err(|error| table_error(&error))?;
 
-    let mut problems = problems::of_calls(&recorded, &noted, &records);
+    let mut problems = problems::of_calls(&recorded, &seen, &records);
     // After a failure, the remaining calls were not made, so their keys would look lost.
-    problems.extend(failure.or_else(|| problems::of_unused(&recorded, &noted)));
-    if problems.is_empty() && noted.calls.is_empty() {
+    problems.extend(failure.or_else(|| problems::of_unused(&recorded, &seen)));
+    if problems.is_empty() && seen.calls.is_empty() {
         problems.push("The calls used no result key and no job key.".to_owned());
     }
     let name = path.display();
@@ -79,7 +79,7 @@ async fn check<E: Debug>(
         return Err(format!("the replay of {name} has failed:\n- {problems}"));
     }
 
-    let entries = extended(recorded.clone(), noted, &records);
+    let entries = extended(recorded.clone(), seen, &records);
     if entries == recorded {
         return Ok(());
     }
@@ -115,8 +115,8 @@ fn table_error(error: &DatabaseError) -> String {
 }
 
 /// Adds the new entries and lock keys, and changes nothing else.
-fn extended(mut entries: Entries, noted: Noted, records: &Records) -> Entries {
-    for (key, call) in noted.calls {
+fn extended(mut entries: Entries, seen: Noted, records: &Records) -> Entries {
+    for (key, call) in seen.calls {
         let record = records.get(&key).filter(|_| !call.is_job).cloned();
         let entry = entries.entry(key).or_default();
         entry.locks.extend(call.locks);

@@ -118,7 +118,7 @@ async fn each_replica_starts_at_least_a_fifth_of_the_runs() {
             other_jobs,
             ..SERVICE
         };
-        let runs = service.run_for(minutes * MINUTE - MINUTE / 2).await;
+        let runs = service.run_for((minutes - 1) * MINUTE + MINUTE / 2).await;
         let expected: Vec<_> = (0..minutes).map(|n| n * MINUTE).collect();
         assert_eq!(due_times(&runs), expected);
         assert!(runs.iter().all(|run| run.delay <= SECOND + ROUNDING));
