@@ -9,7 +9,7 @@ const FORMAT_10: &str = r#"{
       "locks": [
         "wallet"
       ],
-      "record": "1 result HASH 70"
+      "record": "1 result 79adbf2af50bb3e14a6ab7e75467a631ea03e1c5529430fbe81dba7fd968479d {\"Ok\":70}"
     },
     "replay-job:sweep": {
       "locks": []
@@ -50,7 +50,7 @@ async fn it_is_written_sorted_and_read_as_editors_save_it() {
 
 #[tokio::test]
 async fn a_call_gets_the_recorded_result_which_a_later_addition_keeps() {
-    let recording = with_text(&FORMAT_10.replace(" 70", " 55"));
+    let recording = with_text(&FORMAT_10.replace(":70}", ":55}"));
     let with_another = async |db: &SqlitePool| {
         calls(db).await?;
         assert_eq!(debit(db, 1, 30).await?, 55);
@@ -58,7 +58,7 @@ async fn a_call_gets_the_recorded_result_which_a_later_addition_keeps() {
     };
 
     recording.assert_adds(with_another).await;
-    assert!(recording.text().unwrap().contains(" 55\""));
+    assert!(recording.text().unwrap().contains(":55}"));
 }
 
 #[tokio::test]
