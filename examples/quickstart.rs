@@ -21,7 +21,9 @@ async fn update(id: u64) -> Result<String, LockError> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    println!("Three calls start at once: two for order 1, and one for order 2.");
+    println!(
+        "Three calls start at once, two of them for order 1. Set LOCK_NODES to lock in Redis."
+    );
 
     let locks = if env::var_os("LOCK_NODES").is_some() {
         LockManager::from_env()?

@@ -249,14 +249,14 @@ async fn the_only_evicting_primary_of_a_cluster_stays_refused() {
     // Meanwhile, the manager connects to the other primaries, and reads the topology again.
     let is_refused_again = || async {
         locks.lock("k").acquire().await.unwrap_err();
-        eprintln!("{:?}", evicting.command_stats());
         evicting
             .command_stats()
             .get("hello")
             .is_some_and(|count| *count >= 5)
     };
     lock_tests::eventually_async(DEADLINE, "it has reconnected", is_refused_again).await;
-    assert!(refusal(&locks).await.contains("evicts keys"));
+    let error = locks.lock("k").acquire().await.unwrap_err();
+    assert!(error.to_string().contains("evicts keys"), "{error}");
 }
 
 #[tokio::test]
