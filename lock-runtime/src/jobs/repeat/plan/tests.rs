@@ -57,9 +57,9 @@ const CASES: &[Case] = &[
     },
     Case {
         name: "the last attempt, after the end of its window",
-        now: 70_000,
-        until: 70_050,
-        takeover: 70_300,
+        now: 60_100,
+        until: 60_150,
+        takeover: 60_400,
         ..LAST
     },
     Case {
