@@ -23,7 +23,7 @@ pub struct Limits<'a> {
     /// How long to wait for a connection or a row lock.
     pub(crate) max_wait: Duration,
     /// How long to wait for a locked row before returning `Busy`. This is set for admin operations, and for a call
-    /// whose rows serve as its lock (`redis = optional`), unless it also claims the rows of an enclosing lock.
+    /// whose rows serve as its lock (`once_per` or `redis = optional`), unless it also claims the rows of an enclosing lock.
     pub(crate) busy_after: Option<Duration>,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Limits<'a> {
     }
 }
 
-/// How long one attempt of a claim with `redis = optional` waits for locked rows in PostgreSQL.
+/// How long one attempt of a claim with `once_per` or `redis = optional` waits for locked rows in PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RowWait {
     /// Waits for up to about this long. The limit is a `statement_timeout`, because `lock_timeout` restarts whenever

@@ -123,6 +123,8 @@ async fn a_customer_matches_only_their_own_keys() {
         "o'brien",
         "'; SELECT 1; --",
         "$(id) `id`",
+        "müller",
+        r"a\b",
     ];
     for customer in customers {
         let paid = locks.scope(pay(&db, customer, 1, "paid")).await;
@@ -134,5 +136,9 @@ async fn a_customer_matches_only_their_own_keys() {
         assert_eq!(keys_of(&postgres, customer), [&*key]);
         assert_eq!(look_up(&postgres, "KEY", &key).len(), 1, "{key}");
     }
-    assert_eq!(keys_of(&postgres, "8").len(), 0);
+
+    // PostgreSQL's text cannot hold this key, but its record is still shown.
+    let odd = locks.lock("debit:8:\0").remember(HOUR).database(db);
+    odd.run(async |_| Ok::<_, ()>(1)).await.unwrap().unwrap();
+    assert_eq!(keys_of(&postgres, "8"), [""]);
 }
