@@ -152,7 +152,11 @@ impl Quorum {
                 votes,
                 cause,
                 ..
-            } => cause.error(key, format!("it was not cleared, because {reason}"), votes),
+            } => cause.error(
+                key,
+                format!("its record was not cleared, because {reason}"),
+                votes,
+            ),
             error => error,
         })
     }
