@@ -108,6 +108,25 @@ async fn after_a_busy_item_a_cart_takes_at_most_twice_the_round_trips() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cart_that_waits_for_one_item_leaves_its_later_items_free() {
+    let nodes = nodes(1);
+    let [locks, other] = [(); 2].map(|()| manager(&nodes, || ROUND_TRIP));
+    find_busy(&nodes, 0, &[&locks]).await;
+    let stuck = other.lock(item(1)).ttl(TTL).acquire().await.expect("free");
+
+    let waiting = tokio::spawn(cart(&locks, 12).wait(TTL).acquire());
+    // The first attempt cannot know which item is busy now.
+    sleep(10 * ROUND_TRIP).await;
+    for _ in 0..200 {
+        let later = other.lock(item(11)).ttl(TTL).acquire().await;
+        later.expect("free").release().await.expect("released");
+    }
+
+    stuck.release().await.expect("released");
+    waiting.await.expect("no panic").expect("free");
+}
+
+#[tokio::test(start_paused = true)]
 async fn three_keys_and_a_last_attempt_stay_sequential() {
     let nodes = nodes(1);
     let locks = manager(&nodes, || ROUND_TRIP);
