@@ -69,6 +69,7 @@ async fn check<E: Debug>(
 
     let mut problems = problems::of_calls(&recorded, &seen, &records);
     // After a failure, the remaining calls were not made, so their keys would look lost.
+    let failure = failure.map(|failure| problems::of_failure(failure, &recorded, &seen));
     problems.extend(failure.or_else(|| problems::of_unused(&recorded, &seen)));
     if problems.is_empty() && seen.calls.is_empty() {
         problems.push("The calls used no result key and no job key.".to_owned());
@@ -95,7 +96,7 @@ async fn prepare(database: &impl Database, path: &Path) -> Result<Entries, Strin
     table::prepare(database, None).await.map_err(failed)?;
     if test_table::has_rows(database).await.map_err(failed)? {
         let problem = "the table lock_claims_v1 has rows. Each run of this test needs a new test database, and its setup \
-                       must not call a guarded function.";
+                       must not call a guarded function or `create_table`.";
         return Err(problem.to_owned());
     }
 

@@ -53,12 +53,12 @@ fn outcome(call: &Call, has_result: bool) -> Option<String> {
         }
         Some(Problem::Error(LockError::Conflict { .. })) => {
             "got `Conflict`, because its request has changed, so retries of deployed requests would get 422. Undo the \
-             edit of its parameters. If there was none, give the test's calls constant values and different ids."
+             edit of its parameters, or add a new one as a last `Option`. If there was no edit, give the test's calls constant values and different ids."
                 .to_owned()
         }
         Some(Problem::Error(error @ LockError::Unreadable { .. })) => format!(
-            "got `Unreadable`, so retries of deployed requests would get 500. Undo the edit of its result's type. The \
-             error: {error}"
+            "got `Unreadable`, so retries of deployed requests would get 500. Make the result's type read the old \
+             result, or undo the edit. The error: {error}"
         ),
         Some(Problem::Error(error)) => format!("ended without a stored result: {error}"),
     })
@@ -82,13 +82,7 @@ pub(super) fn of_unused(recorded: &Entries, noted: &Noted) -> Option<String> {
     };
     let unused = recorded.iter().filter(|(key, entry)| !is_used(key, entry));
     let unused = listed(unused.map(|(key, _)| key))?;
-    let new = listed(
-        noted
-            .calls
-            .keys()
-            .filter(|key| !recorded.contains_key(*key)),
-    );
-    let new = new.map_or_default(|keys| format!(" These keys are new: {keys}."));
+    let new = new_keys(recorded, noted);
 
     Some(format!(
         "No call has replayed or used {unused}.{new} After such an edit, a retry pays twice, or a job runs again. Restore \
@@ -96,4 +90,23 @@ pub(super) fn of_unused(recorded: &Entries, noted: &Noted) -> Option<String> {
          missing, have today's date or a random value in its key, or use another manager or database, or two tests may \
          share the file."
     ))
+}
+
+/// Adds the new keys to a failure of the calls, because an edited key runs a body that would have been skipped.
+pub(super) fn of_failure(failure: String, recorded: &Entries, noted: &Noted) -> String {
+    let new = new_keys(recorded, noted);
+    if new.is_empty() || recorded.is_empty() {
+        return failure;
+    }
+    format!(
+        "{failure}\n {new} If you have edited their template, restore it, or a retry pays twice."
+    )
+}
+
+fn new_keys(recorded: &Entries, noted: &Noted) -> String {
+    let new = noted
+        .calls
+        .keys()
+        .filter(|key| !recorded.contains_key(*key));
+    listed(new).map_or_default(|keys| format!(" These keys are new: {keys}."))
 }

@@ -488,3 +488,19 @@ async fn the_lock_of_a_second_attribute_counts() {
         )
         .await;
 }
+
+#[tokio::test]
+async fn a_failure_of_the_calls_does_not_hide_an_edited_key() {
+    let recording = Recording::of(deployed::calls).await;
+    let failing = async |db: &SqlitePool| {
+        other_word::calls(db).await.unwrap();
+        Err("the refund has found no purchase")
+    };
+
+    let parts = [
+        "no purchase",
+        "new: `replay-order:7:WebShop:1`",
+        "pays twice",
+    ];
+    recording.assert_fails(failing, &parts).await;
+}

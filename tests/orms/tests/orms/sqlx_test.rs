@@ -43,7 +43,7 @@ async fn deployed_payments_still_replay(db: PgPool) -> anyhow::Result<()> {
 
     let bank = Bank { pool: db.clone() };
     let calls = async {
-        assert!(bank.debit(7, &"a1".parse()?, 30).await?.is_ok());
+        assert_eq!(bank.debit(7, &"a1".parse()?, 30).await?.ok(), Some(70));
         assert!(bank.debit(7, &"a2".parse()?, 900).await?.is_err());
         anyhow::Ok(())
     };
