@@ -47,7 +47,7 @@ macro_rules! dispatch {
 impl Tools {
     pub(super) async fn new(settings: &Settings, purpose: Purpose) -> Result<Self, Exit> {
         let pool = match settings.database()? {
-            Some(url) => Some(pool(&url).await?),
+            Some(url) => pool(&url).await.map(Some)?,
             None => None,
         };
         let locks = settings.manager(purpose)?;
