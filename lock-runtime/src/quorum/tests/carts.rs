@@ -123,7 +123,7 @@ async fn a_cart_that_waits_for_one_item_leaves_its_later_items_free() {
     }
 
     stuck.release().await.expect("released");
-    waiting.await.expect("no panic").expect("free");
+    drop(waiting.await.expect("no panic").expect("free"));
 }
 
 #[tokio::test(start_paused = true)]

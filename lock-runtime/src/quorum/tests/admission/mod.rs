@@ -499,18 +499,13 @@ async fn an_outage_after_timeouts_is_reported_at_once_and_spares_the_last_node()
 async fn an_overloaded_manager_requests_the_keys_of_a_cart_one_by_one() {
     let world = World::new().await;
     drop(world.overload().await);
+    // The remaining calls end, so the window has room for several keys.
+    sleep(4 * NODE_TIMEOUT).await;
+    assert!(world.locks.inner.quorum.is_overloaded(&"cart:0".into()));
 
     let keys = (0..8).map(|number| format!("cart:{number}"));
     let cart = world.locks.lock_all(keys).ttl(TTL).wait(TTL).acquire();
-    let mut cart = Box::pin(cart);
-    while world.acquires_of("cart:") == 0 {
-        assert!(poll!(&mut cart).is_pending());
-        sleep(millis(1)).await;
-    }
-
-    // The first response is still on its way.
-    tokio::time::timeout(millis(100), cart)
-        .await
-        .expect_err("it waits");
+    let before_a_response = tokio::time::timeout(millis(100), cart);
+    before_a_response.await.expect_err("it waits");
     assert_eq!(world.acquires_of("cart:"), 1);
 }
