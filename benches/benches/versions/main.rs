@@ -36,6 +36,7 @@ pub mod new {
     use crate::workload;
 }
 
+mod contended_key;
 #[path = "../../src/distance.rs"]
 #[allow(
     unreachable_pub,
@@ -43,7 +44,6 @@ pub mod new {
 )]
 mod distance;
 mod several_keys;
-mod small_fleets;
 mod storage;
 #[path = "../../src/sale/workload.rs"]
 pub mod workload;
@@ -170,7 +170,7 @@ async fn measure() -> Result<(), Error> {
         println!("| {call} | {old:?} | {new:?} |");
     }
     redis.resume();
-    small_fleets::measure().await;
+    contended_key::measure().await;
     several_keys::measure(&postgres).await
 }
 

@@ -95,7 +95,7 @@ impl Site {
     /// Each round starts new processes, because two managers of the same version can differ by several percent.
     async fn print_free_keys(&self) -> Result<(), Error> {
         print_header(ROUNDS);
-        for keys in [1, 2, 10, 100] {
+        for keys in [1, 2, 4, 10, 100] {
             let mut rounds = Vec::new();
             for first in [0, 1].into_iter().cycle().take(ROUNDS) {
                 let processes = self.start_processes(first).await;

@@ -1,4 +1,4 @@
-//! Compares a contended key on a few service replicas, each with one caller.
+//! Compares a contended key on 2 to 500 service replicas, each with one caller.
 
 use std::time::Duration;
 
@@ -11,15 +11,17 @@ pub(crate) async fn measure() {
     println!(
         "\n| calls/s, median time between bodies, p99 | the commit | this version |\n|---|---|---|"
     );
+    let small_fleets = [(2, 5), (8, 5), (8, 20), (20, 20), (32, 5), (32, 20)];
+    let small_sales = small_fleets.map(|(replicas, body)| Sale {
+        // Short enough that even two replicas contend.
+        pause: Duration::from_millis(10),
+        warm_up: Duration::from_millis(500),
+        time: Duration::from_secs(2),
+        ..Sale::new(replicas, replicas, body)
+    });
+
     for servers in [1, 5] {
-        for (replicas, body) in [(2, 5), (8, 5), (8, 20), (20, 20), (32, 5), (32, 20)] {
-            let sale = Sale {
-                // Short enough that even two replicas contend.
-                pause: Duration::from_millis(10),
-                warm_up: Duration::from_millis(500),
-                time: Duration::from_secs(2),
-                ..Sale::new(replicas, replicas, body)
-            };
+        for sale in small_sales.into_iter().chain([Sale::new(500, 500, 5)]) {
             let mut runs = [Vec::new(), Vec::new()];
             for side in [0, 1, 1, 0] {
                 let fleet = Fleet::start(servers);
@@ -30,6 +32,7 @@ pub(crate) async fn measure() {
                 runs[side].push(sale.run(&fleet, &replicas).await);
             }
             let [old, new] = runs.map(|runs| describe(&runs));
+            let (replicas, body) = (sale.replicas, sale.body.as_millis());
             println!("| {servers} servers, {replicas} replicas, {body} ms | {old} | {new} |");
         }
     }
