@@ -83,6 +83,7 @@ impl State {
 
 /// The payment status that is reported to the client. Only `Paid` and `Canceled` are final.
 #[derive(serde::Serialize)]
+#[cfg_attr(test, derive(Debug))] // only in tests, so that no log gets the client secret
 #[serde(tag = "status", rename_all = "lowercase")]
 pub enum Outcome {
     Paid,
