@@ -68,8 +68,8 @@ async fn check<E: Debug>(
     let records = records.map_err(|error| table_error(&error))?;
 
     let mut problems = problems::of_calls(&recorded, &seen, &records);
-    // After a failure, the remaining calls were not made, so their keys would look lost.
     let failure = failure.map(|failure| problems::of_failure(failure, &recorded, &seen));
+    // After a failure, the remaining calls were not made, so their keys would look lost.
     problems.extend(failure.or_else(|| problems::of_unused(&recorded, &seen)));
     if problems.is_empty() && seen.calls.is_empty() {
         problems.push("The calls used no result key and no job key.".to_owned());

@@ -53,7 +53,8 @@ fn outcome(call: &Call, has_result: bool) -> Option<String> {
         }
         Some(Problem::Error(LockError::Conflict { .. })) => {
             "got `Conflict`, because its request has changed, so retries of deployed requests would get 422. Undo the \
-             edit of its parameters, or add a new one as a last `Option`. If there was no edit, give the test's calls constant values and different ids."
+             edit of its parameters. A new parameter must come last, and be an `Option`. If there was no edit, give the \
+             test's calls constant values and different ids."
                 .to_owned()
         }
         Some(Problem::Error(error @ LockError::Unreadable { .. })) => format!(
