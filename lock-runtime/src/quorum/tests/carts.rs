@@ -1,10 +1,11 @@
 //! Calls with many keys, just after one of them was busy. The clock is paused, so their time counts their round trips.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
-use tokio::time::{Instant, sleep};
+use futures_util::future::{join, join_all};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::DEFAULT_MAX_TTL;
 use crate::manager::{LockManager, LockRequest, ManagerInner};
@@ -21,6 +22,11 @@ use super::TTL;
 
 const ROUND_TRIP: Duration = Duration::from_millis(4);
 
+thread_local! {
+    /// How many commands the nodes have received.
+    static COMMANDS: Cell<usize> = const { Cell::new(0) };
+}
+
 /// An in-memory node that each command reaches after a delay.
 #[derive(Debug)]
 struct Distant {
@@ -35,6 +41,7 @@ impl Node for Distant {
 
     fn send(&self, request: &Arc<NodeCommand>, reply: ReplyTo) {
         let (node, request) = (Arc::clone(&self.node), Arc::clone(request));
+        COMMANDS.set(COMMANDS.get() + 1);
         let delay = sleep((self.delay)());
         tokio::spawn(async move {
             delay.await;
@@ -90,7 +97,7 @@ async fn round_trips(request: LockRequest) -> u128 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_busy_item_a_cart_takes_at_most_twice_the_round_trips() {
+async fn after_a_busy_item_the_round_trips_grow_with_the_logarithm_of_the_size() {
     for (count, size) in [(1, 4), (1, 100), (5, 100), (1, 1000)] {
         for busy in [0, size / 2, size - 1] {
             let nodes = nodes(count);
@@ -99,11 +106,64 @@ async fn after_a_busy_item_a_cart_takes_at_most_twice_the_round_trips() {
 
             find_busy(&nodes, busy, &[&locks]).await;
             let after = round_trips(cart(&locks, size).wait(TTL)).await;
+            // The busy item has a round trip of its own, and the items before it share none with those after it.
             assert!(
-                after <= 2 * free,
+                after <= free + u128::from(size.ilog2()) + 3,
                 "{count}, {size}, {busy}: {free}, {after}"
             );
         }
+    }
+}
+
+/// Lets each replica buy one random cart, and returns the commands that this takes for each item.
+async fn commands_per_item(replicas: usize, size: usize, items: u32) -> usize {
+    let _seeded = seeded(1);
+    let nodes = nodes(1);
+    let buy = async |locks: LockManager| {
+        let any_item = |_| item((random().unwrap_or(0) % items) as usize);
+        let request = locks.lock_all((0..size).map(any_item)).ttl(TTL);
+        let lease = request.wait(100 * TTL).acquire().await.expect("its turn");
+        sleep(ROUND_TRIP).await;
+        lease.release().await.expect("released");
+    };
+
+    COMMANDS.set(0);
+    let managers = (0..replicas).map(|_| manager(&nodes, || ROUND_TRIP));
+    join_all(managers.map(buy)).await;
+    COMMANDS.get() / (replicas * size)
+}
+
+/// A release wakes every waiter. Without a crowd, an item takes two commands.
+#[tokio::test(start_paused = true)]
+async fn a_crowd_of_buyers_wastes_few_commands() {
+    let commands = commands_per_item(24, 100, 2000).await;
+    assert!(commands <= 4, "{commands}");
+}
+
+mod stress {
+    #[tokio::test(start_paused = true)]
+    async fn hundreds_of_buyers_waste_few_commands() {
+        let commands = super::commands_per_item(200, 20, 2000).await;
+        assert!(commands <= 7, "{commands}");
+    }
+}
+
+/// Each first requests the key that the other one needs next, so both can fail at the same moment.
+#[tokio::test(start_paused = true)]
+async fn two_waiting_carts_with_different_contended_items_both_get_their_turn() {
+    let _seeded = seeded(1);
+    for count in [1, 5] {
+        let nodes = nodes(count);
+        let [one, other] = [(); 2].map(|()| manager(&nodes, || ROUND_TRIP));
+        find_busy(&nodes, 3, &[&one]).await;
+        find_busy(&nodes, 8, &[&other]).await;
+
+        let buy = async |locks| {
+            let lease = cart(locks, 12).wait(100 * TTL).acquire().await;
+            lease.expect("its turn").release().await.expect("released");
+        };
+        let both = timeout(100 * ROUND_TRIP, join(buy(&one), buy(&other)));
+        both.await.expect("they do not keep refusing each other");
     }
 }
 
