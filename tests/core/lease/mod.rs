@@ -9,6 +9,7 @@ mod inside_others;
 mod late_start;
 mod pause;
 mod renewal;
+mod replaced_node;
 pub(crate) mod shutdown;
 mod ttl_and_wait;
 mod vanished;

@@ -40,6 +40,9 @@ pub(crate) struct ServerConfig {
     pub(crate) accepted: Risks,
     /// Whether this process has used a Cluster. Its servers share this flag, because a failover replaces one with another.
     pub(crate) was_used: Arc<AtomicBool>,
+    /// Set only for a manager's only node. Notified when its server has restarted or failed over, and may have lost
+    /// locks.
+    pub(crate) replaced: Option<Arc<Notify>>,
     /// Set only for a Cluster server. Notified when the connection fails, to refresh the slot map in case of a
     /// failover.
     pub(crate) cluster_refresh: Option<Arc<Notify>>,
@@ -64,6 +67,12 @@ pub(crate) struct Sentinels {
 }
 
 impl ServerConfig {
+    pub(super) fn report_replacement(&self) {
+        if let Some(replaced) = &self.replaced {
+            replaced.notify_one();
+        }
+    }
+
     /// Returns the key of the voting record, which says in which [incarnation](super::restart_guard) a server was
     /// allowed to vote.
     pub(super) fn votes_key(&self) -> String {

@@ -32,6 +32,26 @@ async fn assert_replicated(cluster: &Cluster, key: &str) {
     .await;
 }
 
+#[tokio::test]
+async fn a_failover_restores_a_missing_lock_before_its_renewal_is_due() {
+    let cluster = cluster_with_replicas().await;
+    let long = Duration::from_hours(1);
+    let locks = cluster.builder().max_ttl(long).build().expect("valid");
+    ready(&locks).await;
+    let lease = locks.lock("k").ttl(long).acquire().await.expect("free");
+    assert_replicated(&cluster, "k").await;
+    let slot = cluster.slot("k");
+    let old = cluster.owner(slot);
+    let is_stored = || cluster.running().any(|it| !it.keys("k").is_empty());
+    let _: u64 = old.command(&["DEL", "k"]);
+    eventually(DEADLINE, "it is deleted", || !is_stored()).await;
+
+    old.kill();
+    cluster.failed_over(slot, old).await;
+    eventually(LONG, "it is restored", is_stored).await;
+    assert!(!lease.is_lost());
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Failure {
     Killed,

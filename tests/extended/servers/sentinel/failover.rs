@@ -98,6 +98,27 @@ async fn a_lock_that_was_not_replicated_is_restored_or_lost() {
 }
 
 #[tokio::test]
+async fn a_failover_restores_a_missing_lock_before_its_renewal_is_due() {
+    let watched = SentinelDeployment::options().start().await;
+    let group = watched.group();
+    let (old, replica) = (&group.servers()[0], &group.servers()[1]);
+    let long = Duration::from_hours(1);
+    let locks = lock_tests::patient_builder().node(watched.url(group));
+    let locks = locks.max_ttl(long).build().expect("valid");
+    ready(&locks).await;
+    replica.follows(old).await;
+    let lease = locks.lock("k").ttl(long).acquire().await.expect("free");
+    eventually(DEADLINE, "it is replicated", || replica.exists("k")).await;
+    let _: u64 = old.command(&["DEL", "k"]);
+    eventually(DEADLINE, "it is deleted", || !replica.exists("k")).await;
+
+    old.kill();
+    let new = watched.moved_from(group, old).await;
+    eventually(FAILOVER, "it is restored", || new.exists("k")).await;
+    assert!(!lease.is_lost());
+}
+
+#[tokio::test]
 async fn a_manual_failover_does_not_end_a_held_lock() {
     let watched = SentinelDeployment::options().start().await;
     let group = watched.group();

@@ -232,6 +232,7 @@ impl Cluster {
         }
         let connected = shards.values().filter(|shard| shard.server.node_state().up);
         let slots: usize = connected.map(|shard| shard.slots).sum();
+        let has_new_primary = self.known.borrow().lacks_primary_of(&shards);
         let mut removed = BTreeMap::new();
         self.known.send_modify(|known| {
             let servers = mem::take(&mut known.servers).into_iter();
@@ -246,6 +247,9 @@ impl Cluster {
         });
         // Dropping the removed servers closes their connections, once no request is using them.
         drop(removed);
+        if has_new_primary {
+            self.config.report_replacement();
+        }
         let is_up = |shard: &Shard| shard.server.node_state().up;
         let needed = self.shards(&self.config.prefix);
         if !needed.is_empty() && needed.iter().all(is_up) {
@@ -265,6 +269,15 @@ impl Drop for Cluster {
 impl SlotMap {
     fn owner(&self, slot: u16) -> Option<Arc<ManagedConnection>> {
         self.owners.get(usize::from(slot))?.clone()
+    }
+
+    /// Whether one of these primaries has appeared since this map was read, as after a failover.
+    fn lacks_primary_of(&self, shards: &BTreeMap<Address, Shard>) -> bool {
+        let is_known = |new: &Shard| {
+            let mut known = self.shards.iter();
+            known.any(|known| Arc::ptr_eq(&known.server, &new.server))
+        };
+        !self.shards.is_empty() && !shards.values().all(is_known)
     }
 }
 

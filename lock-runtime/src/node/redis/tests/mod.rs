@@ -191,6 +191,7 @@ pub(in crate::node) fn config(
         prefix: "shop:".into(),
         accepted: Risks::default().with(Risk::ALL),
         was_used: Arc::default(),
+        replaced: None,
         servers: NodeServers::new(&ServerIds::new(Duration::ZERO), &"fake".into()),
         drivers: {
             let (drivers, driving) = Drivers::new();
