@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Instant, SystemTime};
 
 use super::{LeaseInner, current};
+use crate::error::LockError;
 use crate::node::LockOwner;
 use crate::quorum::Schedule;
 
@@ -19,6 +20,8 @@ pub(crate) struct JobRun {
     /// Whether `repeat` is retrying a run that failed in this process.
     pub(crate) is_retry: AtomicBool,
     pub(crate) ended: OnceLock<RunEnd>,
+    /// The error with which the library has ended the call. A function that returns `()` or an `Option` discards it.
+    pub(crate) error: OnceLock<Box<LockError>>,
     /// Whether `repeat` will log a failure. It does so after the release, once its closure has returned the error.
     pub(crate) awaits_repeat: AtomicBool,
     /// Whether `repeat` was dropped while the body was running.
@@ -73,6 +76,16 @@ impl LeaseInner {
 
     pub(super) fn is_periodic(&self) -> bool {
         matches!(self.options.schedule, Some(Schedule::Every(_)))
+    }
+
+    pub(crate) fn record_error(&self, error: &LockError) {
+        self.run.error.get_or_init(|| Box::new(error.clone()));
+    }
+
+    /// Returns the error with which the library has ended this call, or one that encloses it.
+    pub(crate) fn recorded_error(&self) -> Option<&LockError> {
+        let error = self.chain().find_map(|lease| lease.run.error.get());
+        error.map(Box::as_ref)
     }
 
     /// Records how the body has ended, unless that is already known. A body that returns has ended once its outcome is

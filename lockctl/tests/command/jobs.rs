@@ -220,3 +220,13 @@ async fn the_standby_for_supervisord_waits_and_takes_over() {
     standby.write_line("");
     assert_end(&mut standby, 0).await;
 }
+
+#[test]
+fn a_single_run_is_not_told_to_use_repeat() {
+    let site = Site::start(1);
+    for (key, flag) in [("plain", ""), ("verbose", "--verbose")] {
+        let line = format!("lockctl run --key {key} --every 1h {flag} -- true");
+        let (_, log) = site.assert(&line, 0);
+        assert!(!log.contains("repeat"), "{log}");
+    }
+}

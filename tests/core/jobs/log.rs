@@ -1,9 +1,10 @@
 //! The log tells an operator whether a job ran, and what happens after a failure.
 
 use super::pods::*;
-use lock_runtime::LockError;
+use lock_runtime::{LockError, distributed_lock};
 use lock_tests::logs;
 use tokio::spawn;
+use tokio::time::sleep;
 
 #[track_caller]
 fn assert_logged(message: &str, expected: &[&[&str]]) {
@@ -148,4 +149,72 @@ async fn only_a_cron_job_announces_a_second_due_time() {
     assert_eq!(logged("then="), logged(both));
     assert_eq!(logged(both).len(), 1);
     assert_eq!(logged("WARN"), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_without_a_result_names_the_loss_of_its_lock() {
+    #[distributed_lock(key = "secret:alone", every = "1h", ttl = "30s", max_hold = "1h")]
+    async fn alone() {
+        sleep(HOUR).await;
+    }
+
+    #[distributed_lock(key = "secret:inner", every = "1h", ttl = "30s", max_hold = "1h")]
+    #[distributed_lock(key = "secret:outer", ttl = "30s", on_busy = skip)]
+    async fn stacked() {
+        sleep(HOUR).await;
+    }
+
+    #[distributed_lock(key = "secret:slow", every = "1h", max_hold = "2m")]
+    async fn slow() -> Option<()> {
+        sleep(HOUR).await;
+        Some(())
+    }
+
+    logs::capture();
+    let locks = pod();
+    spawn(locks.repeat(alone));
+    spawn(locks.repeat(stacked));
+    spawn(locks.repeat(slow));
+    for key in ["secret:alone", "secret:outer"] {
+        sleep(SECOND * 25).await;
+        assert!(locks.force_release(key).await.unwrap().is_complete());
+    }
+    until("01 00:03").await;
+
+    let released = "an operator has released it";
+    assert_logged(
+        "job failed",
+        &[
+            &["alone", "was lost", released],
+            &["stacked", "was lost", released],
+            &["slow", "was lost", "max_hold is over"],
+        ],
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scheduled_job_that_is_called_outside_repeat_says_so_once() {
+    logs::capture();
+    let locks = pod();
+    let cron = locks.lock("secret:1").name("nightly").cron("0 3 * * *");
+    let every = locks.lock("secret:2").name("hourly").every(HOUR);
+    let tick = locks.lock("secret:3").name("numbered").tick(7_u64);
+    for _ in 0..2 {
+        drop(cron.clone().run(|_| work()).await);
+        drop(every.clone().run(|_| work()).await);
+        drop(tick.clone().run(|_| work()).await);
+    }
+
+    let outer = locks.lock("secret:4").name("outer").every(HOUR);
+    spawn(locks.repeat(move || {
+        let inner = pod().lock("secret:5").name("inner").every(HOUR);
+        outer.clone().run(|_| inner.run(|_| work()))
+    }));
+    until("01 00:01").await;
+
+    assert_eq!(SUCCESSES.get(), 3);
+    assert_logged(
+        "job called outside `repeat`",
+        &[&["INFO", "nightly"], &["INFO", "hourly"]],
+    );
 }

@@ -1,0 +1,19 @@
+//! Reports a job that is called without a scheduler. `lockctl run` hides this module's line, because a crontab calls it.
+
+use crate::options::LockOptions;
+use crate::quorum::Schedule;
+use crate::telemetry::{SETTING_LINES, log};
+
+/// Logs once that a call does not schedule its job. The user's own timer is a valid caller, so this is not a warning.
+pub(super) fn report(options: &LockOptions) {
+    let name = options.name;
+    let has_schedule =
+        options.cron.is_some() || matches!(options.schedule, Some(Schedule::Every(_)));
+    if has_schedule && SETTING_LINES.may_log(name, "without repeat").is_some() {
+        log!(
+            info,
+            name,
+            "job called outside `repeat`, so this call runs it at most once; to run it on schedule, spawn `locks.repeat(job)`"
+        );
+    }
+}
