@@ -3,7 +3,7 @@
 use std::env::VarError;
 use std::time::Duration;
 
-use lock_runtime::__private::{Purpose, for_lockctl};
+use lock_runtime::__private::{Purpose, for_lockctl, has_no_redis};
 use lock_runtime::{LockManager, LockManagerBuilder};
 
 use crate::exit::{Exit, USAGE};
@@ -73,6 +73,17 @@ impl Settings {
         let variable = || std::env::var("LOCK_PREFIX").unwrap_or_default();
         self.prefix.clone().unwrap_or_else(variable)
     }
+}
+
+/// Fails if `LOCK_NODES` is `none`, because no other process would see what `command` does.
+pub(crate) fn require_redis(locks: &LockManager, command: &str) -> Result<(), Exit> {
+    if has_no_redis(locks) {
+        let message = format!(
+            "`{command}` needs Redis, but LOCK_NODES is `none`; set it to the Redis servers of your services"
+        );
+        return Err(Exit::new(USAGE, message));
+    }
+    Ok(())
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {

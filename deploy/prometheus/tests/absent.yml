@@ -27,7 +27,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or no longer has Redis servers in LOCK_NODES. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockAllMetricsAbsent
         eval_time: 25m
@@ -61,7 +61,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: mail}
             exp_annotations:
               summary: "mail: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or no longer has Redis servers in LOCK_NODES. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockMetricsAbsent
         eval_time: 25m
@@ -88,7 +88,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or no longer has Redis servers in LOCK_NODES. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockMetricsAbsent
         eval_time: 249m
@@ -108,7 +108,7 @@ tests:
           - exp_labels: {severity: page, namespace: shop, job: payments}
             exp_annotations:
               summary: "payments: all processes have stopped reporting lock metrics"
-              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+              description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or no longer has Redis servers in LOCK_NODES. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
               runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
       - alertname: LockMetricsAbsent
         eval_time: 110m

@@ -33,9 +33,8 @@ impl Acquirer {
         let shutdown = pin!(self.quorum.lifecycle.wait_until_closed(Origin::New));
         let until = pin!(until);
         let paused = self.quorum.runtime.run(pin!(select(shutdown, until))).await;
-        paused.map(drop).ok_or_else(|| LockError::NotConfigured {
-            reason: "the runtime of the lock manager has no timer".into(),
-        })
+        let no_timer = || LockError::no_manager("the runtime of the lock manager has no timer");
+        paused.map(drop).ok_or_else(no_timer)
     }
 
     /// Waits until a busy lock may have become free, by watching one node without requesting the lock.

@@ -13,6 +13,9 @@ use crate::options::{LockOptions, Role, Storage};
 use crate::quorum::{NotAcquired, Origin, Schedule};
 use crate::telemetry::{self, AcquisitionOutcome};
 
+const NEEDS_REDIS: &str = "this function needs Redis to exclude other replicas, but the lock node is `none`; list your Redis \
+    servers in LOCK_NODES. Without Redis, a function needs `once_per`, or `transaction` with `redis = optional`";
+
 impl LockRequest {
     /// Acquires the lock and returns a [`Lease`], which releases it when dropped.
     ///
@@ -102,14 +105,19 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
 fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions, LockError> {
     let quorum = &manager.quorum;
     if quorum.runtime.was_forked() {
-        return Err(LockError::NotConfigured {
-            reason: "this process was forked after its lock manager was built; build the manager after the fork".into(),
-        });
+        return Err(LockError::no_manager(
+            "this process was forked after its lock manager was built; build the manager after the fork",
+        ));
     }
     options.choose_ttl(manager.max_ttl, |it| {
         it.start_window_length(&quorum.wall_clock)
     });
     let mut options = options.checked(manager.max_ttl)?;
+    if quorum.risks.has_no_redis && !options.locks_rows() {
+        return Err(LockError::NotConfigured {
+            reason: NEEDS_REDIS.into(),
+        });
+    }
     // Make the job due only after validation, so that tests get the same defaults and errors as production.
     if manager.all_jobs_are_due {
         options.make_always_due();

@@ -104,7 +104,7 @@ impl LockError {
                 f,
                 "the commit under {lock} has no answer, and may have succeeded: {reason}"
             ),
-            Self::NotConfigured { reason } => write!(f, "no lock manager is installed: {reason}"),
+            Self::NotConfigured { reason } => f.write_str(reason),
         }
     }
 }

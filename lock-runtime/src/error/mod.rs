@@ -227,7 +227,7 @@ pub enum LockError {
     },
 
     /// No usable [`LockManager`](crate::LockManager) exists: none is installed and `LOCK_NODES` is unset or invalid, or
-    /// the process forked after building it.
+    /// the process forked after building it. Or the function needs Redis, but `LOCK_NODES` is [`none`](crate::NodeSpec).
     #[non_exhaustive]
     NotConfigured {
         /// What is missing.
@@ -464,6 +464,12 @@ impl LockError {
         Self::InvalidCall {
             key: key.clone(),
             reason: reason.into(),
+        }
+    }
+
+    pub(crate) fn no_manager(cause: impl std::fmt::Display) -> Self {
+        Self::NotConfigured {
+            reason: format!("no lock manager is installed: {cause}").into(),
         }
     }
 

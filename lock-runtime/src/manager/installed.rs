@@ -123,16 +123,15 @@ pub fn installed() -> Result<LockManager, LockError> {
     INSTALLED
         .get_or_try_init(from_env)
         .map(|installed| installed.manager.clone())
-        .map_err(|error| LockError::NotConfigured {
-            reason: match error {
-                ConfigError::NoNodes => {
-                    "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
-                     `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
-                     server, see docs/guide/locks.md#test-a-real-server"
-                        .into()
-                }
-                error @ ConfigError::SharedTemplate { .. } => error.to_string().into(),
-                error => format!("the environment variables are invalid: {error}").into(),
-            },
+        .map_err(|error| match error {
+            ConfigError::NoNodes => LockError::no_manager(
+                "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
+                 `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
+                 server, see docs/guide/locks.md#test-a-real-server",
+            ),
+            error @ ConfigError::SharedTemplate { .. } => LockError::no_manager(error),
+            error => {
+                LockError::no_manager(format!("the environment variables are invalid: {error}"))
+            }
         })
 }

@@ -10,6 +10,7 @@ mod exposure;
 mod failed_commit;
 mod faulty;
 mod idempotency_key;
+mod no_redis;
 mod once_per;
 mod optional;
 mod outage;

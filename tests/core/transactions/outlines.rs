@@ -195,6 +195,20 @@ async fn in_memory_nodes_from_the_environment_are_checked() {
 }
 
 #[tokio::test]
+async fn a_service_without_redis_is_checked_also_if_its_node_is_set_in_code() {
+    let (postgres, db) = start().await;
+    let replica = || {
+        let builder = LockManager::builder().node("none");
+        builder.prefix("shop:").build().unwrap()
+    };
+    replica().scope(pay(&db, 1)).await.unwrap();
+    postgres.query(EDIT);
+
+    let error = replica().scope(create_table(&db)).await.unwrap_err();
+    assert!(error.to_string().contains("has lost the key"), "{error}");
+}
+
+#[tokio::test]
 async fn a_migration_under_a_new_prefix_does_not_approve_it_for_the_service() {
     let (fleet, (postgres, db)) = (Fleet::start(1), start().await);
     restart(&fleet, &db).await.unwrap();

@@ -58,6 +58,10 @@ mod together {
 
         /// The release always has a `ttl` of four seconds.
         fn replica(&self, kind: &str, ttl: u8) -> Peer {
+            self.replica_on(&self.fleet.lock_nodes(), kind, ttl)
+        }
+
+        fn replica_on(&self, nodes: &str, kind: &str, ttl: u8) -> Peer {
             let url = self.postgres.url();
             let mut command = example("payer");
             command.args([kind, &url, &ttl.to_string()]);
@@ -66,7 +70,7 @@ mod together {
                 command.args(["debits", &url]);
             }
             command
-                .env("LOCK_NODES", self.fleet.lock_nodes())
+                .env("LOCK_NODES", nodes)
                 .env("LOCK_ACCEPT", "no-prefix");
             Peer::start(command)
         }
@@ -158,6 +162,27 @@ mod together {
         bank.round().await;
         frozen.resume();
         frozen.expect("failed").await;
+        bank.assert_exact();
+    }
+
+    #[tokio::test]
+    async fn the_books_are_exact_in_a_rollout_from_memory_to_none() {
+        let mut bank = Bank::start().await;
+        bank.replicas = vec![
+            bank.replica_on("memory()", "release", 4),
+            bank.replica_on("none", "default", 4),
+            bank.replica_on("none", "optional", 4),
+            bank.replica_on("none", "unused", 4),
+        ];
+        for _ in 0..3 {
+            bank.round().await;
+        }
+
+        let mut killed = bank.replica_on("none", "default", 4);
+        let gate = bank.halfway(&mut killed, 7).await;
+        killed.kill();
+        gate.rollback().await.unwrap();
+        bank.round().await;
         bank.assert_exact();
     }
 

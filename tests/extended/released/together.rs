@@ -34,10 +34,11 @@ async fn each_version_reads_the_receipts_of_the_other() {
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
     let new = async |key| {
-        let job = lock_runtime::LockManager::in_memory_all_due()
-            .lock(key)
-            .cron("0 0 29 2 *");
-        job.transaction(&db)
+        let locks = lock_runtime::LockManager::builder().node("none").prefix("");
+        let job = locks.build().unwrap().lock(key).redis_is_optional();
+        job.cron("0 0 29 2 *")
+            .catch_up(Duration::MAX)
+            .transaction(&db)
             .run(|_, _| Box::pin(async { Ok::<_, ()>(()) }))
             .await
     };

@@ -100,7 +100,7 @@ spec:
             severity: page
           annotations:
             summary: "{{ $labels.job }}: all processes have stopped reporting lock metrics"
-            description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or has switched to LOCK_NODES='memory()'. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
+            description: "Prometheus still has targets for this service, so the service is down, cannot be scraped, or no longer has Redis servers in LOCK_NODES. Its other lock alerts cannot fire until this is fixed. Check its pods, its scrape targets and LOCK_NODES. To clear this alert after a deliberate switch, wait an hour, then stop scraping the service until the alert resolves."
             runbook_url: https://example.com/deploy/runbook.md#lockmetricsabsent
         - alert: LockAllMetricsAbsent
           expr: absent(lock_node_up)

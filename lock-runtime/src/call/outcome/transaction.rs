@@ -94,7 +94,10 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                 }
                 Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
                 Claimed::Done(Done::Run(run)) => {
-                    if let Some(left_out) = CALL_LINES.may_log(name, "receipt") {
+                    // Without Redis, this is how every replica finds the run of another.
+                    if !lease.quorum.risks.has_no_redis
+                        && let Some(left_out) = CALL_LINES.may_log(name, "receipt")
+                    {
                         log!(
                             warn,
                             name,

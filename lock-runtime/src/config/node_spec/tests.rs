@@ -173,6 +173,7 @@ fn a_list_has_urls_and_further_hosts_of_them() {
         let texts = nodes.into_iter().map(|node| match node.kind {
             NodeKind::Url(url) => url,
             NodeKind::Memory(_) => MEMORY.to_owned(),
+            NodeKind::NoRedis => NONE.to_owned(),
         });
         texts.collect()
     };
@@ -215,5 +216,27 @@ fn a_group_or_a_cluster_can_only_be_the_only_node() {
             said.contains("use three or five independent servers"),
             "{said}"
         );
+    }
+}
+
+#[test]
+fn none_must_be_the_only_node() {
+    let builder = || LockManager::builder().prefix("shop:");
+    for list in ["none", " 'none'\r\n", r#"["none"]"#] {
+        let locks = builder().nodes(list).build().expect("valid");
+        assert!(locks.inner.quorum.risks.has_no_redis, "{list}");
+    }
+
+    for (list, position) in [
+        ("none,none", 1),
+        ("none, redis://127.0.0.1:1", 1),
+        ("memory(),none", 2),
+        ("redis+cluster://127.0.0.1:1?replicas=0,none", 2),
+    ] {
+        for builder in [builder().nodes(list), builder().node(list)] {
+            let error = builder.build().expect_err(list).to_string();
+            let is_named = error.contains(&format!("node {position} (`none`)"));
+            assert!(is_named && error.contains("the only node"), "{error}");
+        }
     }
 }

@@ -25,7 +25,7 @@ async fn it_never_overlaps_is_taken_over_after_a_kill_and_commits_once() {
     let replica = || {
         let mut command = example("recipes_service");
         command.arg("nightly").env("DATABASE_URL", postgres.url());
-        command.envs([("LOCK_NODES", "memory()"), ("LOCK_PREFIX", "shop:")]);
+        command.envs([("LOCK_NODES", "none"), ("LOCK_PREFIX", "shop:")]);
         Peer::start(command)
     };
     let mut gate = db.begin().await.unwrap();

@@ -120,6 +120,13 @@ pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
                 _ => &server.name,
             };
             match &server.found {
+                ServerFound::Embedded if deployment.risks.has_no_redis => findings.add(
+                    Some(name),
+                    (Severity::Note, Kind::Embedded),
+                    "there is no Redis, so only the database excludes other processes",
+                    "a function returns NotConfigured and does not run, unless it has once_per, or a transaction with redis = optional",
+                    "use Redis servers if you need other functions",
+                ),
                 ServerFound::Embedded => findings.add(
                     Some(name),
                     (Severity::Warning, Kind::Embedded),
@@ -132,7 +139,9 @@ pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
             }
         }
     }
-    findings.check_settings(deployment);
+    if !deployment.risks.has_no_redis {
+        findings.check_settings(deployment);
+    }
     findings
         .all
         .sort_by_key(|finding| Reverse(finding.severity));
