@@ -1,7 +1,9 @@
-//! Rejects the valid cron expressions that mean something else in another tool, and suggests both meanings.
+//! Rejects the valid cron expressions that mean something else in another tool or are a likely slip, and suggests both
+//! meanings.
 
-use super::{FIELDS, WEEKDAYS};
+use super::{FIELDS, WEEKDAYS, pattern};
 
+const HOUR: usize = 2;
 const DAY: usize = 3;
 const WEEKDAY: usize = 5;
 
@@ -34,8 +36,10 @@ pub(super) fn check(zone_prefix: Option<&str>, words: &[&str]) -> Result<(), Str
         words.join(" ")
     };
     let other = match other {
-        Other::Unknown => String::new(),
-        Other::Fields(meaning, fields) => format!("; {meaning}, write {:?}", spell(fields)),
+        Other::Fields(meaning, fields) if is_valid(&fields) => {
+            format!("; {meaning}, write {:?}", spell(fields))
+        }
+        Other::Fields(..) | Other::Unknown => String::new(),
         Other::Period(period) => {
             format!("; for a fixed period, use `every = {period:?}` in place of `cron`")
         }
@@ -46,8 +50,17 @@ pub(super) fn check(zone_prefix: Option<&str>, words: &[&str]) -> Result<(), Str
     ))
 }
 
+/// The other meaning can be invalid. For example, `1-7` and `+MON#2` are never due together.
+fn is_valid(fields: &[String]) -> bool {
+    let words: Vec<_> = fields.iter().map(String::as_str).collect();
+    pattern(&words).is_ok()
+}
+
+/// Only the first ambiguity is explained, so those that add the most due times come first.
 fn find(fields: &[String]) -> Option<Ambiguity> {
-    long_step(fields)
+    bare_star(fields)
+        .or_else(|| two_day_fields(fields))
+        .or_else(|| long_step(fields))
         .or_else(|| numeric_weekday(fields))
         .or_else(|| stepped_star(fields))
 }
@@ -75,25 +88,77 @@ fn changed(fields: &[String], index: usize, change: impl Fn(&str) -> String) -> 
     fields
 }
 
+/// Returns the step of a list entry such as `4/10`.
+fn step(item: &str) -> Option<usize> {
+    item.split_once('/')?.1.parse().ok()
+}
+
+/// `* 3 * * *` looks like a daily job, but is due in every minute of that hour. A range, as in `* 9-17 * * *`, shows
+/// that this is intended.
+fn bare_star(fields: &[String]) -> Option<Ambiguity> {
+    let picks_values = |list: &String| {
+        list.split(',')
+            .any(|item| item.parse::<usize>().is_ok() || step(item) > Some(1))
+    };
+    let times = &fields[..=index(fields, HOUR)];
+    let smaller = &times[..times.iter().rposition(picks_values)?];
+    let star = smaller.iter().rposition(|list| list == "*")?;
+    let name = FIELDS[FIELDS.len() - fields.len() + star].name;
+
+    let with_stars_as = |replacement: &str| {
+        let mut fields = fields.to_vec();
+        for list in fields[..=star].iter_mut().filter(|list| *list == "*") {
+            replacement.clone_into(list);
+        }
+        fields
+    };
+    Some(Ambiguity {
+        cause: format!("the {name} is `*`, so the job is due 60 times in a row"),
+        // Unlike `0-59`, this is still a wildcard when daylight saving time begins or ends.
+        kept: with_stars_as("*/1"),
+        other: Other::Fields("for one run instead of 60", with_stars_as("0")),
+    })
+}
+
+/// Whether both day fields are restricted, and a day needs to match only one of them.
+fn matches_either_day(fields: &[String]) -> bool {
+    let (day, weekday) = (&fields[index(fields, DAY)], &fields[index(fields, WEEKDAY)]);
+    // `croner` decides this by the first entry of the list.
+    let is_restricted = |list: &str| !matches!(list.split(',').next(), Some("*" | "?"));
+    is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+')
+}
+
+/// Six fields suggest Spring or Rust's `cron` crate, which require both day fields to match. Unless the seconds are 0,
+/// five fields cannot express that either may match, so the expression is accepted.
+fn two_day_fields(fields: &[String]) -> Option<Ambiguity> {
+    let has_second_zero = fields.len() == FIELDS.len() && fields[0].parse() == Ok(0_usize);
+    if !has_second_zero || !matches_either_day(fields) {
+        return None;
+    }
+
+    let mut both = fields.to_vec();
+    both[WEEKDAY].insert(0, '+');
+    let cause = "with six fields, tools differ on whether the day and the weekday must both match";
+    Some(Ambiguity {
+        cause: cause.to_owned(),
+        kept: fields[1..].to_vec(),
+        other: Other::Fields("to require both, as Spring does", both),
+    })
+}
+
 /// A step such as `*/90` starts again with every hour, so it matches only the first minute.
 fn long_step(fields: &[String]) -> Option<Ambiguity> {
     let definitions = &FIELDS[FIELDS.len() - fields.len()..];
     definitions.iter().enumerate().find_map(|(index, field)| {
-        let (first, count) = match field.name {
-            "weekday" => ("SUN".to_owned(), 7),
-            _ => (field.first.to_string(), field.last - field.first + 1),
+        let count = match field.name {
+            "weekday" => 7,
+            _ => field.last - field.first + 1,
         };
-        let step_of = |item: &str| {
-            item.split_once('/')?
-                .1
-                .parse()
-                .ok()
-                .filter(|step: &usize| *step > count)
-        };
+        let step_of = |item: &str| step(item).filter(|step| *step > count);
         let step = fields[index].split(',').find_map(step_of)?;
-        let kept = changed(fields, index, |item| match item.split(['-', '/']).next() {
-            Some("*" | "?" | "") if step_of(item).is_some() => first.clone(),
-            Some(start) if step_of(item).is_some() => start.to_owned(),
+        // A single value in place of the step would change the due times when daylight saving time begins or ends.
+        let kept = changed(fields, index, |item| match item.split_once('/') {
+            Some((range, _)) if step_of(item).is_some() => format!("{range}/{count}"),
             _ => item.to_owned(),
         });
         let period = match field.name {
@@ -157,12 +222,9 @@ fn with_names(item: &str, sunday: usize) -> String {
 /// If both day fields are restricted, either can match. With a star in one of them, cronie requires both.
 fn stepped_star(fields: &[String]) -> Option<Ambiguity> {
     let (day, weekday) = (index(fields, DAY), index(fields, WEEKDAY));
-    let is_restricted = |index: usize| !matches!(&*fields[index], "*" | "?");
     let has_stepped_star =
         |index: usize| fields[index].split(',').any(|item| item.starts_with("*/"));
-    let is_ambiguous =
-        is_restricted(day) && is_restricted(weekday) && !fields[weekday].starts_with('+');
-    if !is_ambiguous || !has_stepped_star(day) && !has_stepped_star(weekday) {
+    if !matches_either_day(fields) || !has_stepped_star(day) && !has_stepped_star(weekday) {
         return None;
     }
     let kept = changed(fields, day, |item| item.replace("*/", "1-31/"));

@@ -59,14 +59,21 @@ pub fn read(text: &str) -> Result<(croner::Cron, Option<TimeZone>), String> {
         }
         _ => None,
     };
-    let pattern = parse(&translate(&words)?)?;
-    let start = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
-    match pattern.find_next_occurrence(&start, false) {
-        Ok(_) if words.len() > 1 => ambiguity::check(zone_prefix, &words[..words.len().min(6)])?,
-        Ok(_) => {}
-        Err(_) => return Err(format!("it is never due; {FORMAT_HINT}")),
+    let pattern = pattern(&words)?;
+    if words.len() > 1 {
+        ambiguity::check(zone_prefix, &words[..words.len().min(6)])?;
     }
     Ok((pattern, own_zone))
+}
+
+/// Parses the words after the zone prefix, which may still be ambiguous.
+fn pattern(words: &[&str]) -> Result<croner::Cron, String> {
+    let pattern = parse(&translate(words)?)?;
+    let start = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
+    match pattern.find_next_occurrence(&start, false) {
+        Ok(_) => Ok(pattern),
+        Err(_) => Err(format!("it is never due; {FORMAT_HINT}")),
+    }
 }
 
 /// Whether a pattern from [`read`] has any month and weekday, and only days above 28.
@@ -237,7 +244,9 @@ impl Field {
         if range == "H" || range.starts_with("H(") || range.contains('~') {
             return Err("replicas would not agree on a random value; write a number");
         } else if range == "?" && !is_day && !is_weekday {
-            return Err("only the day and the weekday can be `?`; write `*`");
+            return Err(
+                "only the day and the weekday can be `?`; write a number, or `*/1` for every value",
+            );
         } else if is_day && range.starts_with("L-") {
             return Err(
                 "an offset from the last day is not supported; write the possible days, as in 25-28, and let the job check the date",

@@ -31,6 +31,17 @@ fn literal_error(text: &str) -> Option<String> {
     Some(format!("invalid cron expression: {reason}"))
 }
 
+/// Returns the message for a cron expression in `every`.
+pub(super) fn not_a_period(text: &str) -> String {
+    #[cfg(feature = "cron")]
+    if let Err(reason) = lock_cron::read(text) {
+        return format!(
+            "`every` takes a period, and `cron` would reject this expression too: {reason}"
+        );
+    }
+    format!("`every` takes a period, and this is a cron expression: write `cron = {text:?}`")
+}
+
 pub(super) fn zone(value: Expr) -> Result<Expr> {
     #[cfg(feature = "cron")]
     if let Some(name) = string(&value)

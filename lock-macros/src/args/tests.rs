@@ -385,6 +385,7 @@ fn a_wrong_schedule_has_one_message() {
         ("cron = \"5m\"", "write `every ="),
         ("cron = 3", "must be a string"),
         ("every = \"0 3 * * *\"", "write `cron ="),
+        ("every = \"* 3 * * *\"", "write \"0 3 * * *\""),
         ("cron = \"@daily\", zone = \"Berlin\"", "unknown time zone"),
         ("cron = \"@daily\", catch_up = \"0s\"", "at least 1s"),
         ("cron = \"@daily\", every = \"1h\"", "cannot be combined"),

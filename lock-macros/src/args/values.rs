@@ -98,10 +98,7 @@ pub(super) fn every(value: Expr) -> Result<Time> {
     if let Some(text) = string(&value).map(LitStr::value)
         && text.contains(['*', '@'])
     {
-        let problem = format!(
-            "`every` takes a period, and this is a cron expression: write `cron = {text:?}`"
-        );
-        return Err(Error::new_spanned(value, problem));
+        return Err(Error::new_spanned(value, super::cron::not_a_period(&text)));
     }
     match time("every", value)? {
         Time::Known(known, span) if known < MIN_PERIOD => Err(Error::new(

@@ -138,7 +138,7 @@ async fn the_run_after_a_successful_retry_is_on_schedule() {
 async fn only_a_cron_job_announces_a_second_due_time() {
     logs::capture();
     let locks = pod();
-    let each_second = locks.lock("cron").cron("* 2 14 * * *");
+    let each_second = locks.lock("cron").cron("*/1 2 14 * * *");
     let periodic = locks.lock("every").every(HOUR);
     spawn(locks.repeat(move || each_second.clone().run(|_| work())));
     spawn(locks.repeat(move || periodic.clone().run(|_| work())));

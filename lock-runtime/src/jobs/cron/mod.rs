@@ -1,5 +1,7 @@
 //! Cron expressions. `croner` and `jiff` compute the due times.
 
+#[cfg(test)]
+mod properties;
 mod request;
 
 use std::fmt;
@@ -28,8 +30,16 @@ use crate::options::Calendar;
 /// | `@weekly` | At 00:00 on Sunday |
 ///
 /// If both day of month and weekday are set, either one can match. To require both, as Spring does, write `+MON`.
+///
 /// Unsupported forms such as `@every 5m`, `@reboot`, a fixed year, `L-3` and `H` are rejected with an error that
-/// suggests a fix. So are a step beyond its field's range, as in `*/90`, and `*/2` in one day field if the other is set.
+/// suggests a fix. So are these forms, which are easy to misread:
+///
+/// | Rejected form | Example | Write |
+/// |---|---|---|
+/// | A bare `*` in the seconds or minutes, if a larger time field has a single value or a step above 1 | `* 3 * * *` | `0 3 * * *` for one run, or `*/1 3 * * *` for 60 |
+/// | Both day fields without `+`, if there are six fields and the seconds are `0` | `0 0 9 1-7 * MON` | `0 0 9 1-7 * +MON` to require both, or `0 9 1-7 * MON` for either |
+/// | A step after `*` in one day field, if the other is set without `+` | `0 3 */2 * MON` | `0 3 */2 * +MON` to require both, or `0 3 1-31/2 * MON` for either |
+/// | A step beyond its field's range | `*/90 * * * *` | `every = "90m"` |
 ///
 /// Requires the `cron` feature.
 ///

@@ -46,4 +46,19 @@ async fn no_zone_in_the_expression() {}
 #[distributed_lock(key = "report", ttl = "30s", cron = "CRON_TZ=Asia/Tokyo 0 4/10 22-2 ? * FRI-MON *", max_hold = "30d")]
 async fn accepted() {}
 
+#[distributed_lock(key = "report", cron = "* 3 * * *", max_hold = "30d")]
+async fn every_minute() {}
+
+#[distributed_lock(key = "report", cron = "* 0 3 * * *", max_hold = "30d")]
+async fn every_second() {}
+
+#[distributed_lock(key = "report", cron = "0 0 9 1-7 * MON", max_hold = "30d")]
+async fn first_monday_of_spring() {}
+
+#[distributed_lock(key = "report", cron = "0 0 9 1-7 * MON#2", max_hold = "30d")]
+async fn days_that_never_both_match() {}
+
+#[distributed_lock(key = "report", every = "* 3 * * *", max_hold = "30d")]
+async fn rejected_expression_as_period() {}
+
 fn main() {}

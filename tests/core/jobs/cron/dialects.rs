@@ -43,7 +43,7 @@ fn an_expression_with_one_meaning_is_accepted() {
     }
 }
 
-/// The first suggestion is for the due times that 0.1.17 computes.
+/// The first suggestion is for the due times of the versions that accepted the expression.
 #[test]
 fn an_ambiguous_expression_gets_a_spelling_for_each_meaning() {
     for (text, kept, other) in [
@@ -65,19 +65,26 @@ fn an_ambiguous_expression_gets_a_spelling_for_each_meaning() {
         ),
         ("0 0 9 * * 0-0", "0 0 9 * * SUN", "others as 0"),
         ("0 0 9 * * 0-7/2", "0 0 9 * * SUN-SAT/2", "others as 0"),
-        ("/90 * * * *", "0 * * * *", r#"`every = "90m"`"#),
+        ("/90 * * * *", "/60 * * * *", r#"`every = "90m"`"#),
         (
-            "0 0 9 */2 * 5",
-            "0 0 9 1-31/2 * FRI",
-            r#""0 0 9 1-31/2 * THU""#,
+            "5 0 9 */2 * 5",
+            "5 0 9 1-31/2 * FRI",
+            r#""5 0 9 1-31/2 * THU""#,
         ),
-        ("*/90 * * * *", "0 * * * *", r#"`every = "90m"`"#),
+        ("*/90 * * * *", "*/60 * * * *", r#"`every = "90m"`"#),
         (
             "TZ=UTC 0 5,6-20/36 * * *",
-            "TZ=UTC 0 5,6 * * *",
+            "TZ=UTC 0 5,6-20/24 * * *",
             r#"`every = "36h"`"#,
         ),
-        ("0 0 * * */14", "0 0 * * SUN", r#"`every = "14d"`"#),
+        ("0 0 * * */14", "0 0 * * */7", r#"`every = "14d"`"#),
+        ("* 3 * * *", "*/1 3 * * *", r#""0 3 * * *""#),
+        ("* */2 * * *", "*/1 */2 * * *", r#""0 */2 * * *""#),
+        ("* 0 3 * * *", "*/1 0 3 * * *", r#""0 0 3 * * *""#),
+        ("* * 3 * * *", "*/1 */1 3 * * *", r#""0 0 3 * * *""#),
+        ("0 0 9 1-7 * MON", "0 9 1-7 * MON", r#""0 0 9 1-7 * +MON""#),
+        ("0 0 9 1-7 * 1", "0 9 1-7 * 1", r#""0 0 9 1-7 * +MON""#),
+        ("0 0 9 */2 * 5", "0 9 1-31/2 * 5", r#""0 0 9 */2 * +FRI""#),
     ] {
         let error = text.parse::<Cron>().unwrap_err().to_string();
         assert!(
@@ -113,7 +120,7 @@ fn any_other_expression_gets_its_cause_and_a_fix() {
         ("0 12 25 11 ? 2025", "no year", "check the year"),
         ("0 12 * * ? *", "year", "remove"),
         ("0 12 ? * MON *", "year", "remove"),
-        ("? 3 * * *", "the minute", "write `*`"),
+        ("? 3 * * *", "the minute", "a number, or `*/1`"),
         ("0 0 12 ? * 2-6 *", "Quartz", "names"),
         ("0 0 12 ? * 6#3 *", "Quartz", "names"),
         ("0 0 12 ? * 6-2", "Quartz", "names"),

@@ -154,7 +154,7 @@ async fn the_delay_fits_the_window_of_its_own_due_time() {
     let daily_burst: Vec<_> = (0..4).flat_map(in_minute).collect();
     for (cron, time, expected) in [
         ("* * * * * *", 199 * SECOND + SECOND / 2, every_second),
-        ("* 2 14 * * *", 4 * 24 * HOUR, daily_burst),
+        ("*/1 2 14 * * *", 4 * 24 * HOUR, daily_burst),
     ] {
         let clocks = &[0];
         let runs = Service {
