@@ -5,7 +5,7 @@ use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::{Error, Result};
 
 use crate::args::Options;
-use crate::groups::words;
+use crate::groups::{is_punct, words};
 
 /// What the attributes above this one do.
 #[derive(Clone, Copy, Default)]
@@ -56,6 +56,31 @@ pub(super) fn check_once_per(options: &Options, body: &TokenStream) -> Result<()
     };
     let problem = "a function with `once_per` can have only one `#[distributed_lock]`: list all its locks in `keys`";
     Err(Error::new(position, problem))
+}
+
+/// Rejects a second attribute with `cron`. Its job would skip the other one unless both are due, and still succeed.
+pub(super) fn check_cron(options: &Options, body: &TokenStream) -> Result<()> {
+    match &options.cron {
+        Some(schedule) if sets_cron(body.clone()) => {
+            let problem = "a function can have only one `cron`, because its body would run only when both schedules are due: \
+                write two jobs with different keys, and let both call one function";
+            Err(Error::new_spanned(schedule, problem))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether an earlier expansion, at any depth, has `.cron(…)` among the builder calls of its request. The user's
+/// expressions are inside the parentheses of those calls, and a job that is defined in the body is not yet expanded.
+fn sets_cron(tokens: TokenStream) -> bool {
+    let trees: Vec<_> = tokens.into_iter().collect();
+    let is_request = |statement: &&[TokenTree]| matches!(statement, [keyword, name, ..] if is_name(keyword, "let") && is_name(name, "__lock_request"));
+    let is_call = |[dot, method]: &[TokenTree; 2]| is_punct(dot, '.') && is_name(method, "cron");
+    let is_inside =
+        |tree: &TokenTree| matches!(tree, TokenTree::Group(group) if sets_cron(group.stream()));
+
+    let mut requests = trees.split(|tree| is_punct(tree, ';')).filter(is_request);
+    requests.any(|request| request.array_windows().any(is_call)) || trees.iter().any(is_inside)
 }
 
 fn is_name(tree: &TokenTree, name: &str) -> bool {

@@ -6,6 +6,8 @@ use std::path::Path;
 use super::*;
 
 mod positions;
+#[cfg(feature = "cron")]
+mod schedules;
 
 /// Compares the generated code with the snapshot `tests/expansions/<name>.rs`. Set `EXPANSIONS=overwrite` to update the
 /// snapshot.
