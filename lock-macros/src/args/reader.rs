@@ -146,7 +146,7 @@ impl Reader {
             if !self.has("key") && !self.has("keys") && !self.has("idempotency_key") {
                 let problem = if self.has("remember") {
                     &with_rollout_note(
-                        "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{request_id}\"`",
+                        "missing `idempotency_key`: name the request whose result is stored, as in `idempotency_key = \"pay:{customer}:{request_id}\"`",
                     )
                 } else {
                     "missing `key`: name what to lock, as in `key = \"order:{id}\"`"

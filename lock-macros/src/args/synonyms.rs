@@ -41,15 +41,15 @@ const HINTS: [(&str, &str); 13] = [
         "client connection url redisurl nodes servers prefix",
     ),
     (
-        "Did you mean `once_per`? It identifies a request, as in `once_per = \"pay:{request_id}\"`",
+        "Did you mean `once_per`? It identifies a request, as in `once_per = \"pay:{customer}:{request_id}\"`",
         "once onceper oncefor exactlyonce",
     ),
     (
-        "Did you mean `ignore`? It lists the parameters that may differ between retries, as in `ignore = [now]`",
+        "Did you mean `ignore`? It lists the parameters that may differ between retries, as in `ignore = [now]`. If one identifies the caller, its id belongs in the template",
         "ignored ignores exclude except",
     ),
     (
-        "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{request_id}\"`",
+        "Did you mean `idempotency_key`? With `remember`, it identifies a request, as in `idempotency_key = \"pay:{customer}:{request_id}\"`",
         "idempotencykey idempotencykeys idempotency idempotent idempotentkey dedupkey dedupekey requestid requestkey",
     ),
     ("Did you mean `zone`?", "timezone tz"),

@@ -400,3 +400,42 @@ fn a_wrong_schedule_has_one_message() {
         );
     }
 }
+
+/// Under a template without the customer, two customers who send the same idempotency key would share a result.
+#[cfg(feature = "remember")]
+#[test]
+fn every_hint_for_a_request_names_the_customer() {
+    for arguments in [
+        "key = K, once_per",
+        "key = K, once_per = id",
+        "key = K, once = id",
+        "key = K, ignore = [now]",
+        "key = K, idempotency_key",
+        "key = K, idempotency_key = id",
+        "key = K, idempotent = id",
+        "key = K, request",
+        "key = K, request = id",
+        "key = K, remember = T",
+        "key = K, remember = T, request = 1",
+        "keys = [A, B], remember = T",
+        "remember = T, request = id",
+        r#"key = "p:{id}", idempotency_key = "p:{id}""#,
+    ] {
+        let text = messages(arguments).join("\n");
+        let rest = text
+            .replace("{customer}:{request_id}", "")
+            .replace("&customer, &request_id", "");
+        assert_ne!(text, rest, "{arguments}");
+        assert!(!rest.contains("{request_id}"), "{text}");
+        assert!(!rest.contains("&request_id"), "{text}");
+    }
+}
+
+#[test]
+fn a_loop_cannot_iterate_over_templates() {
+    let found = messages(r#"keys = [for owner in ["user:{id}"] { "cart:{owner}" }]"#);
+    assert!(
+        matches!(&found[..], [one] if one.contains("would not be filled in")),
+        "{found:?}"
+    );
+}

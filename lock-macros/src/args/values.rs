@@ -161,7 +161,7 @@ pub(super) fn request(value: Expr) -> Result<Expr> {
     match value {
         Expr::Lit(literal) => Err(Error::new_spanned(
             literal,
-            "`request` is not a template, and a literal is the same for all calls: name the client's idempotency key and the other parameters, as in `request = &(&request_id, &order)`",
+            "`request` is not a template, and a literal is the same for all calls: name the client's idempotency key and the other parameters, as in `request = &(&customer, &request_id, &order)`",
         )),
         value => Ok(value),
     }

@@ -6,7 +6,7 @@ use syn::ext::IdentExt;
 use syn::{Error, Expr, ExprForLoop, Ident, Pat, Result, Stmt};
 
 use super::template::{Piece, split};
-use super::{Key, string_literal, template};
+use super::{Key, string_literal, template, unfilled};
 use crate::groups::words;
 use crate::params;
 
@@ -49,6 +49,8 @@ impl Each {
             );
             return Err(Error::new(literal.span(), problem));
         }
+
+        unfilled::check(&each.expr)?;
 
         let (item, items) = (*each.pat, *each.expr);
         Ok(Self { item, items, key })

@@ -22,7 +22,7 @@ impl SerializedKey {
     pub(crate) fn new(value: &Expr) -> Result<Self> {
         let error = |rule: &str| {
             let problem = format!(
-                "`once_per` must {rule}: write it like `once_per = \"pay:{{request_id}}\"`"
+                "`once_per` must {rule}: write it like `once_per = \"pay:{{customer}}:{{request_id}}\"`"
             );
             Error::new_spanned(value, problem)
         };

@@ -1,116 +1,45 @@
 //! Rejects a template inside an expression, as in `if is_guest { "session:{id}" } else { … }`. Its placeholders would
 //! stay text, so all calls would share one key.
 
-use syn::{Block, Error, Expr, LitStr, Pat, Result, Stmt};
-
-use super::outline::{BRACE_FREE_METHODS, is_from};
-use super::template::{Piece, split_format};
-use super::{CONVERSIONS, is_path, string_literal};
-
-/// Standard methods that return one of their arguments, or the value of a closure among them.
-const CHOICES: [&str; 9] = [
-    "map",
-    "map_or",
-    "map_or_else",
-    "or",
-    "or_else",
-    "then",
-    "then_some",
-    "unwrap_or",
-    "unwrap_or_else",
-];
-
-/// Those of them that can also return their receiver's value.
-const FALLBACKS: [&str; 4] = ["or", "or_else", "unwrap_or", "unwrap_or_else"];
+use syn::visit::Visit;
+use syn::{Attribute, Error, Expr, LitStr, Result};
 
 const PROBLEM: &str = "these placeholders would not be filled in, because a template must be the whole key: write \
     `format!(\"…\")` here, or for an optional key, `keys = [for code in &coupon { \"coupon:{code}\" }]`\n\
-    note: if this function is already deployed, this text has been its key, and filling it in changes that key; to keep \
-    the text, as for a Redis hash tag, move it into a constant";
+    note: to keep the braces, as for a Redis hash tag or `replace`, move the text into a constant outside the attribute. \
+    Do that too if this function is already deployed, because filling the text in changes its key";
 
-/// Fails if the expression can evaluate to a string literal with placeholders.
-pub(super) fn check(key: &Expr) -> Result<()> {
-    match string_literal(key) {
-        Some(literal) if has_placeholder(literal) => Err(Error::new(literal.span(), PROBLEM)),
-        Some(_) => Ok(()),
-        None => sources(key).into_iter().try_for_each(check),
+/// Fails if a string literal outside a macro's arguments has a named placeholder.
+pub(super) fn check(expression: &Expr) -> Result<()> {
+    let mut first = FirstTemplate(None);
+    first.visit_expr(expression);
+    match first.0 {
+        Some(literal) => Err(Error::new(literal.span(), PROBLEM)),
+        None => Ok(()),
     }
 }
 
-/// Returns the parts of an expression whose text can become its value. A literal anywhere else, such as the receiver of
-/// `replace` or the argument of the user's function, may be filled in by that code, or be a hash tag in a longer key.
-fn sources(value: &Expr) -> Vec<&Expr> {
-    match value {
-        Expr::Group(inner) => vec![&inner.expr],
-        Expr::Paren(inner) => vec![&inner.expr],
-        Expr::Reference(inner) => vec![&inner.expr],
-        Expr::Closure(closure) => vec![&closure.body],
-        Expr::Block(inner) => tail(&inner.block).into_iter().collect(),
-        Expr::Const(inner) => tail(&inner.block).into_iter().collect(),
-        Expr::Unsafe(inner) => tail(&inner.block).into_iter().collect(),
-        Expr::If(branches) => {
-            let otherwise = branches.else_branch.as_ref().map(|(_, branch)| &**branch);
-            let first = tail(&branches.then_branch);
-            first.into_iter().chain(otherwise).collect()
-        }
-        Expr::Match(branches) => branches.arms.iter().map(|arm| &*arm.body).collect(),
-        Expr::Index(table) if let Expr::Array(list) = &*table.expr => list.elems.iter().collect(),
-        Expr::Call(call) if is_from(&call.func) || is_some(&call.func) => {
-            call.args.iter().collect()
-        }
-        Expr::MethodCall(call) => {
-            let is_in = |names: &[&str]| names.iter().any(|name| call.method == name);
-            let mut sources = Vec::new();
-            if is_in(&CONVERSIONS) || is_in(&BRACE_FREE_METHODS) || is_in(&FALLBACKS) {
-                sources.push(&*call.receiver);
-            }
-            if is_in(&CHOICES) {
-                sources.extend(&call.args);
-            }
-            sources
-        }
-        _ => Vec::new(),
-    }
-}
+/// Never sees a macro's arguments, because `syn` does not parse them.
+struct FirstTemplate<'a>(Option<&'a LitStr>);
 
-fn is_some(function: &Expr) -> bool {
-    matches!(function, Expr::Path(path) if path.path.is_ident("Some"))
-}
-
-/// Returns a block's last expression, or its initializer if it is an immutable variable of that block.
-fn tail(block: &Block) -> Option<&Expr> {
-    let [earlier @ .., Stmt::Expr(last, None)] = &*block.stmts else {
-        return None;
-    };
-    let mut value = last;
-    for statement in earlier.iter().rev() {
-        if let Stmt::Local(local) = statement
-            && let Pat::Ident(variable) = without_type(&local.pat)
-            && is_path(value, &variable.ident)
-        {
-            let initializer = local
-                .init
-                .as_ref()
-                .filter(|_| variable.mutability.is_none());
-            value = &initializer?.expr;
+impl<'a> Visit<'a> for FirstTemplate<'a> {
+    fn visit_lit_str(&mut self, literal: &'a LitStr) {
+        if has_named_placeholder(&literal.value()) {
+            self.0.get_or_insert(literal);
         }
     }
-    Some(value)
+
+    // Otherwise a doc comment would count as a string literal.
+    fn visit_attribute(&mut self, _: &'a Attribute) {}
 }
 
-fn without_type(pattern: &Pat) -> &Pat {
-    match pattern {
-        Pat::Type(typed) => &typed.pat,
-        pattern => pattern,
-    }
-}
-
-/// Braces around a number, as in `{7}:jobs`, are a hash tag, because a template has no positional placeholders.
-fn has_placeholder(literal: &LitStr) -> bool {
-    let text = literal.value();
-    let pieces = split_format(&text).unwrap_or_default();
-    let mut variables = pieces.iter().filter_map(Piece::variable);
-    variables.any(|name| name.contains(|it: char| !it.is_ascii_digit()))
+/// The text need not be a valid template, so `{user:{id}}` counts. The hash tag in `{7}:jobs` has no name.
+fn has_named_placeholder(text: &str) -> bool {
+    let unescaped = text.replace("{{", "");
+    unescaped.match_indices('{').any(|(at, _)| {
+        let rest = unescaped[at + 1..].trim_start_matches([' ', '*', '&']);
+        rest.starts_with(|first: char| first == '_' || first.is_alphabetic()) && rest.contains('}')
+    })
 }
 
 #[cfg(test)]
@@ -149,20 +78,36 @@ mod tests {
     }
 
     #[test]
-    fn other_expressions_are_accepted() {
+    fn so_is_a_template_anywhere_else_in_the_expression() {
         for key in [
-            r#"if a { format!("x:{id}") } else { format!("y:{id}") }"#,
-            r#"if a { "x" } else { TAGGED }"#,
-            r#"if a { "{7}:x" } else { "y" }"#,
-            r#"{ let key = "x:{id}"; let key = key.replace("{id}", id); key }"#,
-            r#"{ let mut key = "x:{id}".to_owned(); fill_in(&mut key); key }"#,
-            r#"if a == "{id}" { "x" } else { "{{id}}" }"#,
-            r#"match a { "{id}" => "x", _ => { log("{id}"); "y" } }"#,
+            r#"{ let key = if a { "session:{id}" } else { "user:{id}" }; key.to_owned() }"#,
+            r#"{ let mut key = "x"; if a { key = "y:{id}"; } key }"#,
+            r#"'key: { if a { break 'key "x:{id}"; } "y" }"#,
+            r#"{ const KEY: &str = "x:{id}"; KEY }"#,
             r#""x:{id}".replace("{id}", id)"#,
             r#"render("x:{id}", id)"#,
             r#""{cart}:".to_owned() + id"#,
             r#"a.expect("no {id}")"#,
-            r#"a.then_some("x:{id}").map(fill_in).unwrap_or_default()"#,
+            r#"match a { "{id}" => "x", _ => "y" }"#,
+            r#"{ "{user:{id}}:cart" }"#,
+            r#"{ "{{{ id }}}" }"#,
+        ] {
+            assert!(is_rejected(key), "{key}");
+        }
+    }
+
+    #[test]
+    fn other_expressions_are_accepted() {
+        for key in [
+            r#"if a { format!("x:{id}") } else { format!("y:{id}") }"#,
+            r#"{ log!("{id}"); concat!("{cart}", ":x") }"#,
+            r#"if a { "x" } else { TAGGED }"#,
+            r#"if a { "{7}:x" } else { "{{id}}" }"#,
+            r#"["{cart:", id, "}"].concat()"#,
+            r#"PATTERN.replace("{}", id)"#,
+            r#"find("[a-z]{2,3}", id)"#,
+            r#"hash("{\"version\": 1}", id)"#,
+            "{ /** Like `x:{id}`. */ let key = id; key }",
         ] {
             assert!(!is_rejected(key), "{key}");
         }

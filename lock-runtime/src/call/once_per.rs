@@ -38,7 +38,7 @@ impl OncePer {
     pub fn parameter<T: RequestPart + ?Sized>(&mut self, name: &str, value: &T) {
         if let Err(error) = value.append_to(&mut self.parameters) {
             let reason = format!(
-                "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`"
+                "the parameter `{name}` cannot be serialized: {error}; change its type, or list it in `ignore`. If it identifies the caller, its id belongs in the template"
             );
             self.request_error.get_or_insert(reason.into());
         }
@@ -107,7 +107,9 @@ fn string_or_integer(value: &(impl Serialize + ?Sized)) -> Option<String> {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` must implement `Serialize`, so that a retry can be compared with the first request",
     label = "with `once_per`, this parameter is part of the request",
-    note = "if the client does not send it, list it in the attribute, as in `ignore = [now, mailer]`"
+    note = "if the client does not send it, list it in the attribute, as in `ignore = [now, mailer]`",
+    note = "if it identifies the caller, its id belongs in the template, as in `once_per = \"pay:{{customer.id}}:{{request_id}}\"`, or two customers can share a result",
+    note = "if this function is already deployed, see docs/operations/rollouts.md before you change its template, or a retry can pay twice"
 )]
 pub trait RequestPart {
     /// Appends the parameter to the request.

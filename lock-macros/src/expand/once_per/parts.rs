@@ -51,7 +51,8 @@ fn ignored_parts(options: &Options, variable: &Ident) -> Result<Vec<Place>> {
         place.ok_or_else(|| {
             let problem = format!(
                 "`ignore` takes fields and methods only of `{variable}`, which holds the pool: ignore the whole parameter, or give the field `#[serde(skip)]`\n\
-                 note: in a deployed function, either change makes retries of earlier requests get `Conflict`"
+                 note: in a deployed function, either change makes retries of earlier requests get `Conflict`\n\
+                 note: if the parameter identifies the caller, its id belongs in the template, or two customers can share a result"
             );
             Error::new_spanned(part, problem)
         })

@@ -37,4 +37,26 @@ async fn once_per(db: (), id: u64) -> Result<(), LockError> {
     Ok(())
 }
 
+#[distributed_lock(key = { let key = if is_guest { "session:{id}" } else { "user:{id}" }; key.to_owned() })]
+async fn variable(is_guest: bool, id: u64) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[distributed_lock(key = "{cart}:".to_owned() + id)]
+async fn concatenated(id: &str) -> Result<(), LockError> {
+    Ok(())
+}
+
+#[distributed_lock(keys = [for owner in ["user:{id}", "team:{id}"] { "cart:{owner}" }])]
+async fn items(id: u64) -> Result<(), LockError> {
+    Ok(())
+}
+
+const TAG: &str = "{cart}:";
+
+#[distributed_lock(key = if is_guest { TAG.to_owned() + id } else { format!("user:{id}") })]
+async fn accepted(is_guest: bool, id: &str) -> Result<(), LockError> {
+    Ok(())
+}
+
 fn main() {}

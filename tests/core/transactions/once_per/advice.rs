@@ -89,6 +89,7 @@ async fn a_parameter_that_fails_to_serialize_is_named() {
         text.contains("parameter `order`") && text.contains("`ignore`"),
         "{text}"
     );
+    assert!(text.contains("its id belongs in the template"), "{text}");
     assert!(!text.contains("`request`"), "{text}");
 }
 
