@@ -54,6 +54,10 @@ impl Process {
                     .map(|it| format!("account:{it}"))
                     .into()
             }
+            Work::Carts => {
+                let items = fastrand::choose_multiple(0..2000, 100).into_iter();
+                items.map(|item| format!("item:{item}")).collect()
+            }
             Work::Debit {
                 accounts,
                 is_in_background,

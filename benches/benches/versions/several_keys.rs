@@ -14,11 +14,16 @@ const ROUNDS: usize = 32;
 const TURNS_IN_A_ROUND: usize = 8;
 const CALLS_IN_A_TURN: usize = 5;
 
+/// How many processes buy carts at the same time.
+const CROWD: usize = 24;
+
 #[derive(Clone, Copy)]
 pub(crate) enum Work {
     Keys(u32),
     /// Two random accounts out of ten.
     Pairs,
+    /// A hundred random items out of 2,000.
+    Carts,
     Debit {
         accounts: i64,
         is_in_background: bool,
@@ -28,7 +33,7 @@ pub(crate) enum Work {
 /// A process of each version. Each has its own manager and its own connections.
 type Processes = (old::keys::Process, new::keys::Process);
 
-/// The servers, and four processes of each version.
+/// The servers, and at least four processes of each version.
 struct Site {
     nodes: Vec<String>,
     db: PgPool,
@@ -117,6 +122,20 @@ impl Site {
         Ok(())
     }
 
+    async fn print_carts(&mut self) -> Result<(), Error> {
+        while self.processes.len() < CROWD {
+            let processes = self.start_processes(self.processes.len() % 2).await;
+            self.processes.push(processes);
+        }
+
+        for buyers in [2, CROWD] {
+            let times = self.times(Work::Carts, [buyers, 1], 1000).await?;
+            let [old, new] = times.map(|times| rate(&times, buyers));
+            println!("| large carts per second, in {buyers} processes | {old:.1} | {new:.1} |");
+        }
+        Ok(())
+    }
+
     async fn print_debits(&self) -> Result<(), Error> {
         for (tasks, accounts) in [(1, 1000), (64, 1000), (64, 1)] {
             for is_in_background in [false, true] {
@@ -125,13 +144,8 @@ impl Site {
                     is_in_background,
                 };
                 let times = self.times(work, [1, tasks], 500).await?;
-                // Each task is always in a call, so the rate follows from the mean time.
-                let rate = |times: Vec<Duration>| {
-                    let calls = u32::try_from(times.len() * tasks).unwrap_or(u32::MAX);
-                    f64::from(calls) / times.iter().sum::<Duration>().as_secs_f64()
-                };
                 let ([old, new], release) = (
-                    times.map(rate),
+                    times.map(|times| rate(&times, tasks)),
                     if is_in_background {
                         "background"
                     } else {
@@ -145,6 +159,12 @@ impl Site {
         }
         Ok(())
     }
+}
+
+/// Returns the calls per second. Each task is always in a call, so that follows from the mean time.
+fn rate(times: &[Duration], tasks: usize) -> f64 {
+    let calls = u32::try_from(times.len() * tasks).unwrap_or(u32::MAX);
+    f64::from(calls) / times.iter().sum::<Duration>().as_secs_f64()
 }
 
 /// The versions take turns, beginning with the side `first`. The first turn of each is a warm-up.
@@ -166,12 +186,13 @@ pub(crate) async fn measure(postgres: &Postgres) -> Result<(), Error> {
     postgres.query("CREATE TABLE accounts (id bigint PRIMARY KEY, cents bigint); INSERT INTO accounts SELECT generate_series(0, 999), 0");
     for servers in [1, 5] {
         let fleet = Fleet::start(servers);
-        let site = Site::connect(&fleet, postgres).await?;
+        let mut site = Site::connect(&fleet, postgres).await?;
         site.print_free_keys().await?;
         println!("\n| several keys | the commit | this version |\n|---|---|---|");
         site.print_pairs().await?;
         if servers == 1 {
             site.print_debits().await?;
+            site.print_carts().await?;
         }
     }
     Ok(())
