@@ -106,12 +106,21 @@ async fn after_a_busy_item_the_round_trips_grow_with_the_logarithm_of_the_size()
 
             find_busy(&nodes, busy, &[&locks]).await;
             let after = round_trips(cart(&locks, size).wait(TTL)).await;
-            // The busy item has a round trip of its own, and the items before it share none with those after it.
             assert!(
-                after <= free + u128::from(size.ilog2()) + 3,
+                after <= free + u128::from(size.ilog2()),
                 "{count}, {size}, {busy}: {free}, {after}"
             );
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_busy_item_a_cart_of_four_takes_two_round_trips() {
+    for busy in 0..4 {
+        let nodes = nodes(1);
+        let locks = manager(&nodes, || ROUND_TRIP);
+        find_busy(&nodes, busy, &[&locks]).await;
+        assert_eq!(round_trips(cart(&locks, 4).wait(TTL)).await, 2, "{busy}");
     }
 }
 
