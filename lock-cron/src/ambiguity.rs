@@ -113,10 +113,10 @@ fn bare_star(fields: &[String]) -> Option<Ambiguity> {
         fields
     };
     Some(Ambiguity {
-        cause: format!("the {name} is `*`, so the job is due 60 times in a row"),
+        cause: format!("the {name} is `*`, so the job is due in every {name} instead of once"),
         // Unlike `0-59`, this is still a wildcard when daylight saving time begins or ends.
         kept: with_stars_as("*/1"),
-        other: Other::Fields("for one run instead of 60", with_stars_as("0")),
+        other: Other::Fields("to run only in the first one", with_stars_as("0")),
     })
 }
 
