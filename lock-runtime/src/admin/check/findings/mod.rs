@@ -121,7 +121,7 @@ pub(super) fn findings(deployment: &Deployment) -> Vec<Finding> {
             };
             match &server.found {
                 ServerFound::Embedded if deployment.risks.has_no_redis => findings.add(
-                    Some(name),
+                    None,
                     (Severity::Note, Kind::Embedded),
                     "there is no Redis, so only the database excludes other processes",
                     "a function returns NotConfigured and does not run, unless it has once_per, or a transaction with redis = optional",
