@@ -6,6 +6,7 @@
 
 mod edited_keys;
 pub mod errors;
+pub mod first_calls;
 pub mod locked_table;
 pub mod once_per;
 pub mod replay;
@@ -65,6 +66,7 @@ macro_rules! driver_tests {
                 standby::disconnects_do_not_use_up_the_connections_of_the_server
                 locked_table::the_server_keeps_about_as_many_backends_as_the_pool_allows
                 locked_table::the_first_calls_of_a_process_work_on_each_server
+                first_calls::queued_calls_share_one_wait_for_a_locked_table
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
                 errors::a_transaction_that_ends_early_leaves_a_doubt

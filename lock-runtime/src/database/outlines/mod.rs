@@ -11,7 +11,7 @@ mod prefixes;
 mod program;
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::OnceCell;
@@ -30,7 +30,12 @@ use program::{Compared, Refusal, compare};
 
 const MAX_POOLS: usize = 4096;
 
-type Verdict = OnceCell<Option<Refusal>>;
+#[derive(Debug, Default)]
+struct Verdict {
+    refusal: OnceCell<Option<Refusal>>,
+    /// How many comparisons have failed because the table was locked.
+    locked_tries: AtomicUsize,
+}
 
 /// A manager's comparisons. A manager for tests makes none, because each test binary has other functions.
 #[derive(Debug, Default)]
@@ -81,7 +86,7 @@ impl KeyCheck {
             return Err(DatabaseError::new(Some("55000"), &refusal.reason));
         }
         // If a call has compared in the meantime, its verdict is as recent as this one.
-        drop(self.verdict(database).set(refusal));
+        drop(self.verdict(database).refusal.set(refusal));
         Ok(())
     }
 
@@ -98,7 +103,7 @@ impl KeyCheck {
         };
 
         let verdict = self.verdict(database);
-        if !verdict.initialized() {
+        if !verdict.refusal.initialized() {
             let first_call = FirstCall {
                 quorum,
                 verdict: &verdict,
@@ -109,7 +114,7 @@ impl KeyCheck {
             limits.busy_after = None;
             open(database, limits, &key, &first_call).await?;
         }
-        let refusal = verdict.get().and_then(Option::as_ref);
+        let refusal = verdict.refusal.get().and_then(Option::as_ref);
         let refusal = refusal.filter(|it| it.outlines.contains(function.outline));
         refusal.map_or(Ok(()), |it| Err(refused(key, it.reason.clone())))
     }
@@ -139,6 +144,19 @@ struct FirstCall<'a> {
     with_prefix: bool,
 }
 
+impl FirstCall<'_> {
+    async fn compare(&self, session: &mut impl Session) -> Result<Option<Refusal>, DatabaseError> {
+        let error = match compare(session, self.quorum, self.with_prefix).await {
+            Ok(Compared::Done(refusal)) => return Ok(refusal),
+            Ok(Compared::TableLocked(error)) | Err(error) => error,
+        };
+        if Cause::of(&error) == Cause::Locked {
+            self.verdict.locked_tries.fetch_add(1, Ordering::Relaxed);
+        }
+        Err(error)
+    }
+}
+
 impl FirstStatements for FirstCall<'_> {
     type Found = ();
 
@@ -148,12 +166,19 @@ impl FirstStatements for FirstCall<'_> {
         _: &mut TableLock,
         _: RowWait,
     ) -> Result<(), DatabaseError> {
-        let compared = async {
-            match compare(session, self.quorum, self.with_prefix).await? {
-                Compared::Done(refusal) => Ok(refusal),
-                Compared::TableLocked(error) => Err(error),
+        let locked_tries = || self.verdict.locked_tries.load(Ordering::Relaxed);
+        let tries_before_queuing = locked_tries();
+
+        let compared = self.verdict.refusal.get_or_try_init(|| async {
+            // Each queued call holds a connection. If they waited for the table one after another, the pool would time
+            // out for the other calls.
+            if locked_tries() != tries_before_queuing {
+                // 55P03 is `lock_not_available`.
+                let reason = "another transaction has locked the table lock_claims_v1";
+                return Err(DatabaseError::new(Some("55P03"), reason));
             }
-        };
-        self.verdict.get_or_try_init(|| compared).await.map(drop)
+            self.compare(session).await
+        });
+        compared.await.map(drop)
     }
 }
