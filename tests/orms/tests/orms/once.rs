@@ -26,7 +26,7 @@ struct Shop {
 impl Shop {
     async fn start() -> Self {
         let postgres = Postgres::start();
-        postgres.query("CREATE TABLE bookings (id bigint)");
+        postgres.query("CREATE TABLE bookings (customer bigint, id bigint)");
         postgres.query(lock_runtime::transaction::CREATE_TABLE);
         Self {
             sea: SeaOrm::pool(&postgres.url(), 1).await,
@@ -36,8 +36,8 @@ impl Shop {
     }
 
     fn call_each(&self, locks: &LockManager) -> Calls {
-        let sea = locks.scope(with_sea_orm(self.sea.clone(), 1));
-        let diesel = locks.scope(with_diesel(self.diesel.clone(), 2));
+        let sea = locks.scope(with_sea_orm(self.sea.clone(), 7, 1));
+        let diesel = locks.scope(with_diesel(self.diesel.clone(), 7, 2));
         [
             tokio::spawn(async { sea.await.map(drop) }),
             tokio::spawn(async { diesel.await.map(drop) }),
@@ -74,6 +74,18 @@ impl Shop {
 async fn failures(calls: Calls) -> usize {
     let ended = join_all(calls).await.into_iter();
     ended.filter_map(|call| call.unwrap().err()).count()
+}
+
+#[tokio::test]
+async fn two_customers_can_use_the_same_id() {
+    let (shop, locks) = (Shop::start().await, LockManager::in_memory());
+    for customer in [7, 8] {
+        let sea = with_sea_orm(shop.sea.clone(), customer, 1);
+        locks.scope(sea).await.unwrap();
+        let diesel = with_diesel(shop.diesel.clone(), customer, 2);
+        locks.scope(diesel).await.unwrap();
+    }
+    assert_eq!(shop.postgres.query(BOOKINGS), "1 1 2 2");
 }
 
 #[tokio::test]

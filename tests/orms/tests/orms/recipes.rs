@@ -14,6 +14,8 @@ mod booking {
     #[sea_orm(table_name = "bookings")]
     pub struct Model {
         #[sea_orm(primary_key, auto_increment = false)]
+        pub customer: i64,
+        #[sea_orm(primary_key, auto_increment = false)]
         pub id: i64,
     }
 
@@ -24,21 +26,25 @@ mod booking {
 }
 
 diesel::table! {
-    bookings (id) {
+    bookings (customer, id) {
+        customer -> BigInt,
         id -> BigInt,
     }
 }
 
-#[distributed_lock(once_per = "pay:{id}", database = db, transaction = tx)]
-pub async fn with_sea_orm(db: DatabaseConnection, id: i64) -> Result<i64> {
-    let booking = booking::ActiveModel { id: Set(id) };
+#[distributed_lock(once_per = "pay:{customer}:{id}", database = db, transaction = tx)]
+pub async fn with_sea_orm(db: DatabaseConnection, customer: i64, id: i64) -> Result<i64> {
+    let booking = booking::ActiveModel {
+        customer: Set(customer),
+        id: Set(id),
+    };
     Ok(booking.insert(tx).await?.id)
 }
 
-#[distributed_lock(once_per = "book:{id}", database = db, transaction = tx)]
-pub async fn with_diesel(db: Pool<AsyncPgConnection>, id: i64) -> Result<usize> {
+#[distributed_lock(once_per = "book:{customer}:{id}", database = db, transaction = tx)]
+pub async fn with_diesel(db: Pool<AsyncPgConnection>, customer: i64, id: i64) -> Result<usize> {
     let inserted = diesel::insert_into(bookings::table)
-        .values(bookings::id.eq(id))
+        .values((bookings::customer.eq(customer), bookings::id.eq(id)))
         .execute(tx)
         .await?;
     Ok(inserted)
