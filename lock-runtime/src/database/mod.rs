@@ -44,7 +44,8 @@ use pool_watch::PoolWatch;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the `database` of a lock",
     label = "this must be a pool, or dereference to one",
-    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
+    note = "enable the `lock-runtime` feature for your driver: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
+    note = "if that feature is on, the pool's version must be the one in the feature's name, such as deadpool-postgres 0.15 for `deadpool-postgres-015`",
     note = "for another driver, implement `lock_runtime::transaction::Database`"
 )]
 pub trait Database: Sync {
@@ -172,7 +173,8 @@ impl<D: Database + Send> Database for Arc<D> {
 #[diagnostic::on_unimplemented(
     message = "without `transaction`, `{Self}` cannot be the `database` of a lock",
     label = "the call keeps this pool while its function runs",
-    note = "enable the `lock-runtime` feature for your driver and its version: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
+    note = "enable the `lock-runtime` feature for your driver: `sqlx-08`, `sqlx-09`, `deadpool-postgres-015`, `sea-orm-2` or `diesel-async-010`",
+    note = "if that feature is on, the pool's version must be the one in the feature's name, such as deadpool-postgres 0.15 for `deadpool-postgres-015`",
     note = "for another driver, implement `lock_runtime::transaction::Database`, and put the pool into an `Arc`"
 )]
 pub trait SharedDatabase {
