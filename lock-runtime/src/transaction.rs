@@ -83,8 +83,12 @@
 #[cfg(feature = "remember")]
 pub use crate::call::DatabaseRequest;
 pub use crate::call::TransactionRequest;
-#[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-pub use crate::database::drivers::sqlx::{Unprepared, unprepared};
+#[cfg(any(
+    feature = "deadpool-postgres-015",
+    feature = "sqlx-08",
+    feature = "sqlx-09"
+))]
+pub use crate::database::drivers::unprepared::{Unprepared, unprepared};
 pub use crate::database::table::CREATE_TABLE;
 pub use crate::database::{Database, DatabaseError, Dialect, Isolation, Session, SharedDatabase};
 pub use crate::replay::assert_replays;

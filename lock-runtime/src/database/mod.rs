@@ -71,8 +71,12 @@ pub trait Database: Sync {
 /// A connection that is checked out for one call.
 ///
 /// A session can be dropped at any `.await`, even during [`begin`](Self::begin). It must then roll back or close its
-/// connection, so that no open transaction returns to the pool. Prefer a rollback in a task that keeps the connection
-/// checked out for a limited time, because a statement that is still waiting then counts towards the pool's size.
+/// connection, so that no open transaction returns to the pool. If a [`query`](Self::query) outside a transaction was
+/// cancelled, it must test or close the connection too. The server may have gone silent, as in a failover, and the pool
+/// would hand out that connection again and again.
+///
+/// Prefer a rollback or a test in a task that keeps the connection checked out for a limited time, and then closes it. A
+/// statement that is still waiting then counts towards the pool's size.
 pub trait Session: Send + 'static {
     /// The connection type that the guarded function receives.
     type Connection: Send;
@@ -131,6 +135,13 @@ pub trait Session: Send + 'static {
     /// The connection must not return to the pool, and must not wait for a rollback: the server may still be running
     /// its last statement, and a pool that keeps such connections runs out of them.
     fn discard(&mut self);
+
+    /// Returns whether `create_table` should test that a prepared statement outlasts the session. That only works with
+    /// a pool that hands out a returned connection at once.
+    #[doc(hidden)]
+    fn __needs_statement_check(&self) -> bool {
+        false
+    }
 }
 
 #[diagnostic::do_not_recommend]

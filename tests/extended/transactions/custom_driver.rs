@@ -16,6 +16,7 @@ pub(crate) struct Db(pub(crate) Pool);
 pub(crate) struct Pooled {
     client: Option<Object>,
     is_open: bool,
+    is_querying: bool,
     is_discarded: bool,
 }
 
@@ -38,6 +39,7 @@ impl Database for Db {
         Ok(Pooled {
             client: Some(client),
             is_open: false,
+            is_querying: false,
             is_discarded: false,
         })
     }
@@ -63,7 +65,11 @@ impl Session for Pooled {
             .iter()
             .map(|bytes| (bytes as &(dyn ToSql + Sync), Type::BYTEA));
         let typed: Vec<_> = typed.collect();
+
+        self.is_querying = true;
         let rows = self.query_typed(sql, &typed).await;
+        self.is_querying = false;
+
         let first = rows.and_then(|rows| rows.first().map(|row| row.try_get(0)).transpose());
         first.map_err(|error| convert(&error))
     }
@@ -95,11 +101,11 @@ impl Pooled {
     }
 }
 
-/// Rolls back an open transaction in a task. The connection stays checked out until then, so a statement that is still
-/// waiting on the server counts towards the pool's size.
+/// Rolls back in a task, which also tests the connection of a cancelled query. The connection stays checked out until
+/// then, so a statement that is still waiting on the server counts towards the pool's size.
 impl Drop for Pooled {
     fn drop(&mut self) {
-        if !self.is_open && !self.is_discarded {
+        if !self.is_open && !self.is_querying && !self.is_discarded {
             return;
         }
 

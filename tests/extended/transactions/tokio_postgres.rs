@@ -2,8 +2,10 @@
 
 use super::Done;
 use super::custom_driver::Db;
-use deadpool_postgres::{Client, Manager, Pool, PoolBuilder, Runtime};
-use lock_runtime::transaction::{Database, create_table};
+use deadpool_postgres::{
+    Client, Manager, ManagerConfig, Pool, PoolBuilder, RecyclingMethod, Runtime,
+};
+use lock_runtime::transaction::{Database, create_table, unprepared};
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::Postgres;
 use lock_tests::drivers::{Connection, Driver, tenants};
@@ -11,9 +13,15 @@ use std::assert_matches;
 use std::time::Duration;
 
 fn builder(url: &str) -> PoolBuilder {
+    builder_with(url, RecyclingMethod::default())
+}
+
+fn builder_with(url: &str, recycling_method: RecyclingMethod) -> PoolBuilder {
     // It would also try the host name, although the URL has a socket.
     let config = url.replace("localhost:5432", "").parse().unwrap();
-    Pool::builder(Manager::new(config, tokio_postgres::NoTls)).runtime(Runtime::Tokio1)
+    let recycling = ManagerConfig { recycling_method };
+    let manager = Manager::from_config(config, tokio_postgres::NoTls, recycling);
+    Pool::builder(manager).runtime(Runtime::Tokio1)
 }
 
 fn pool(url: &str, connections: u32) -> Pool {
@@ -83,7 +91,7 @@ async fn charge(db: Pool, id: u8) -> anyhow::Result<i64> {
 }
 
 #[tokio::test]
-async fn a_bare_pool_stores_results_with_and_without_a_transaction_also_behind_pgbouncer() {
+async fn a_bare_pool_stores_results_with_and_without_a_transaction() {
     let postgres = Postgres::start();
     postgres.query("CREATE TABLE sales (id bigserial)");
     let db = pool(&postgres.url(), 2);
@@ -95,18 +103,98 @@ async fn a_bare_pool_stores_results_with_and_without_a_transaction_also_behind_p
         assert_eq!(sold.await.unwrap().unwrap(), 1);
         assert_eq!(locks.scope(charge(db.clone(), 7)).await.unwrap(), 2);
     }
+}
 
-    let pooler = postgres.pooler(2);
-    let indirect = pool(
-        &pooler
-            .url
-            .replace("localhost:6432", "")
-            .replace('?', "?port=6432&"),
-        2,
-    );
-    let locks = LockManager::in_memory();
-    assert_eq!(locks.scope(sell(indirect.clone(), 7)).await.unwrap(), 1);
-    assert_eq!(locks.scope(charge(indirect, 7)).await.unwrap(), 2);
+#[distributed_lock(once_per = "deadpool-ticket:{id}", ttl = "30s", database = db, transaction = _tx)]
+async fn ticket(db: &Pool, id: u8) -> Result<u64, LockError> {
+    Ok(fastrand::u64(..))
+}
+
+#[distributed_lock(once_per = "unnamed-ticket:{id}", ttl = "30s", database = unprepared(db), transaction = _tx)]
+async fn unnamed_ticket(db: &Pool, id: u8) -> Result<u64, LockError> {
+    Ok(fastrand::u64(..))
+}
+
+#[distributed_lock(idempotency_key = "unnamed-charge:{id}", remember = "1h", request = (), ttl = "30s", database = unprepared(&db))]
+async fn unnamed_charge(db: Pool, id: u8) -> Result<u64, LockError> {
+    Ok(fastrand::u64(..))
+}
+
+/// Checks that calls with and without a transaction store their results through `unprepared`.
+async fn assert_works_unprepared(db: &Pool) {
+    create_table(&unprepared(db)).await.unwrap();
+    let calls = || {
+        let db = db.clone();
+        tokio::spawn(LockManager::in_memory().scope(async move {
+            let ticket = unnamed_ticket(&db, 1).await.unwrap();
+            (ticket, unnamed_charge(db, 1).await.unwrap())
+        }))
+    };
+    assert_eq!(calls().await.unwrap(), calls().await.unwrap());
+}
+
+/// Checks that `create_table` fails, and so does a call or its retry in a service without `create_table`.
+async fn assert_recommends_unprepared(db: &Pool) {
+    let error = create_table(db).await.unwrap_err();
+    assert!(error.to_string().contains("`unprepared(&pool)`"), "{error}");
+
+    let calls = LockManager::in_memory().scope(async {
+        ticket(db, 1).await?;
+        ticket(db, 1).await
+    });
+    let error = calls.await.unwrap_err();
+    assert_matches!(error, LockError::TransactionRefused { .. });
+    assert!(error.to_string().contains("`unprepared(&pool)`"), "{error}");
+}
+
+#[tokio::test]
+async fn a_connection_prepares_each_statement_once_with_each_built_in_recycling_method() {
+    let postgres = Postgres::start();
+    let runs = "SELECT max(generic_plans + custom_plans) FROM pg_prepared_statements WHERE statement LIKE '%INSERT INTO lock_claims_v1%'";
+    let methods = [
+        RecyclingMethod::Fast,
+        RecyclingMethod::Verified,
+        RecyclingMethod::Clean,
+    ];
+    for method in methods {
+        let db = builder_with(&postgres.url(), method)
+            .max_size(1)
+            .build()
+            .unwrap();
+        create_table(&db).await.unwrap();
+        for id in 0..3 {
+            LockManager::in_memory()
+                .scope(ticket(&db, id))
+                .await
+                .unwrap();
+        }
+
+        let client = db.get().await.unwrap();
+        let runs: Option<i64> = client.query_one(runs, &[]).await.unwrap().get(0);
+        assert_eq!(runs, Some(3));
+    }
+}
+
+#[tokio::test]
+async fn a_pool_that_recycles_with_discard_all_needs_unprepared() {
+    let postgres = Postgres::start();
+    let discard = RecyclingMethod::Custom("DISCARD ALL".to_owned());
+    let db = builder_with(&postgres.url(), discard).build().unwrap();
+
+    assert_works_unprepared(&db).await;
+    assert_recommends_unprepared(&db).await;
+}
+
+#[tokio::test]
+async fn a_pooler_without_prepared_statements_needs_unprepared() {
+    let postgres = Postgres::start();
+    // Otherwise, the statements would survive for as long as the pooler picks the same server connection.
+    let pooler = postgres.pooler_with(2, "server_reset_query_always = 1");
+    let url = pooler.url.replace("localhost:6432", "");
+    let db = pool(&url.replace('?', "?port=6432&"), 2);
+
+    assert_works_unprepared(&db).await;
+    assert_recommends_unprepared(&db).await;
 }
 
 async fn error_of(db: &Pool) -> LockError {

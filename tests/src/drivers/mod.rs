@@ -6,6 +6,7 @@
 
 mod edited_keys;
 pub mod errors;
+pub mod failover;
 pub mod first_calls;
 pub mod locked_table;
 pub mod once_per;
@@ -67,6 +68,7 @@ macro_rules! driver_tests {
                 locked_table::the_server_keeps_about_as_many_backends_as_the_pool_allows
                 locked_table::the_first_calls_of_a_process_work_on_each_server
                 first_calls::queued_calls_share_one_wait_for_a_locked_table
+                failover::silent_connections_are_replaced_although_clients_give_up
                 errors::each_fault_of_the_setup_names_its_fix
                 errors::each_fault_of_a_transaction_has_its_error
                 errors::a_transaction_that_ends_early_leaves_a_doubt

@@ -4,13 +4,14 @@ use std::error::Error as _;
 use std::mem::DropGuard;
 use std::ops::Deref;
 
-use deadpool_postgres_015::tokio_postgres::Error;
 use deadpool_postgres_015::tokio_postgres::types::{ToSql, Type};
+use deadpool_postgres_015::tokio_postgres::{Error, Row};
 use deadpool_postgres_015::{Object, Pool, PoolError, TimeoutType};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::ROLLBACK_TIMEOUT;
+use super::unprepared::{UnnamedStatements, with_advice};
 use crate::database::failure::{INVALID_PASSWORD_CODE, TLS_FAILURE_CODE};
 use crate::database::limits::pool_timeout_error;
 use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, SharedDatabase};
@@ -29,12 +30,21 @@ impl Deref for TransactionClient {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TransactionState {
+    Idle,
+    /// A statement outside a transaction has not completed.
+    Querying,
+    /// A transaction may be open.
+    Open,
+}
+
 #[derive(Debug)]
 pub struct DeadpoolSession {
     client: Option<TransactionClient>,
-    /// Whether a transaction may be open.
-    is_open: bool,
+    state: TransactionState,
     is_discarded: bool,
+    is_prepared: bool,
 }
 
 #[diagnostic::do_not_recommend]
@@ -55,8 +65,9 @@ impl Database for Pool {
         let client = client.map_err(|error| connect_error(self, &error))?;
         Ok(DeadpoolSession {
             client: Some(TransactionClient(client)),
-            is_open: false,
+            state: TransactionState::Idle,
             is_discarded: false,
+            is_prepared: true,
         })
     }
 }
@@ -70,7 +81,36 @@ impl SharedDatabase for Pool {
     }
 }
 
+impl UnnamedStatements for DeadpoolSession {
+    fn unprepared(mut self) -> Self {
+        self.is_prepared = false;
+        self
+    }
+}
+
 impl DeadpoolSession {
+    /// Uses the connection's statement cache, so that PostgreSQL does not plan the statement again.
+    async fn fetch_prepared(&mut self, sql: &str, parameters: &[&[u8]]) -> Result<Vec<Row>, Error> {
+        let client = self.connection();
+        let types = vec![Type::BYTEA; parameters.len()];
+        let statement = client.prepare_typed_cached(sql, &types).await?;
+
+        let values: Vec<_> = parameters
+            .iter()
+            .map(|bytes| bytes as &(dyn ToSql + Sync))
+            .collect();
+        client.query(&statement, &values).await
+    }
+
+    /// Takes one round trip, and works with any pooler and any recycling method.
+    async fn fetch_unnamed(&mut self, sql: &str, parameters: &[&[u8]]) -> Result<Vec<Row>, Error> {
+        let typed: Vec<_> = parameters
+            .iter()
+            .map(|bytes| (bytes as &(dyn ToSql + Sync), Type::BYTEA))
+            .collect();
+        self.connection().query_typed(sql, &typed).await
+    }
+
     /// Runs SQL that can contain several statements.
     async fn send(&mut self, sql: &str) -> Result<(), DatabaseError> {
         let sent = self.connection().batch_execute(sql).await;
@@ -79,9 +119,10 @@ impl DeadpoolSession {
 
     /// After an error, `drop` tests the connection with a rollback, because the pool may not yet know that it is closed.
     async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
-        let ended = self.send(sql).await;
-        self.is_open = ended.is_err();
-        ended
+        self.state = TransactionState::Open;
+        self.send(sql).await?;
+        self.state = TransactionState::Idle;
+        Ok(())
     }
 }
 
@@ -99,23 +140,28 @@ impl Session for DeadpoolSession {
         }
     }
 
-    /// Uses an unnamed statement, which takes one round trip, and works with any pooler and any recycling method.
     async fn query(
         &mut self,
         sql: &'static str,
         parameters: &[&[u8]],
     ) -> Result<Option<Vec<u8>>, DatabaseError> {
-        let typed: Vec<_> = parameters
-            .iter()
-            .map(|bytes| (bytes as &(dyn ToSql + Sync), Type::BYTEA))
-            .collect();
-        let rows = self.connection().query_typed(sql, &typed).await;
+        let state = self.state;
+        if state == TransactionState::Idle {
+            self.state = TransactionState::Querying;
+        }
+        let rows = if self.is_prepared {
+            self.fetch_prepared(sql, parameters).await
+        } else {
+            self.fetch_unnamed(sql, parameters).await
+        };
+        self.state = state;
+
         let first = rows.and_then(|rows| rows.first().map(|row| row.try_get(0)).transpose());
         first.map_err(|error| convert(&error))
     }
 
     async fn begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
-        self.is_open = true;
+        self.state = TransactionState::Open;
         self.send(sql).await
     }
 
@@ -134,25 +180,34 @@ impl Session for DeadpoolSession {
     fn discard(&mut self) {
         self.is_discarded = true;
     }
+
+    fn __needs_statement_check(&self) -> bool {
+        self.is_prepared
+    }
 }
 
-/// Rolls back an open transaction in a task. The connection stays checked out until then, so a statement that is still
-/// waiting on the server counts towards the pool's size.
+/// Rolls back an open transaction, or tests the connection of a cancelled query, in a task. The connection stays checked
+/// out until then, so a statement that is still waiting on the server counts towards the pool's size.
 impl Drop for DeadpoolSession {
     fn drop(&mut self) {
-        let needs_cleanup = self.is_open || self.is_discarded;
+        let needs_cleanup = self.state != TransactionState::Idle || self.is_discarded;
         let Some(TransactionClient(client)) = self.client.take_if(|_| needs_cleanup) else {
             return;
         };
 
-        // Detaching a connection from its pool closes it. The pool would not notice an open transaction.
+        // Detaching a connection from its pool closes it. The pool would notice neither an open transaction nor a
+        // server that has gone silent.
         let client = DropGuard::new(client, |client| drop(Object::take(client)));
         if !self.is_discarded
             && let Ok(runtime) = Handle::try_current()
         {
+            let sql = match self.state {
+                TransactionState::Open => "ROLLBACK",
+                TransactionState::Idle | TransactionState::Querying => "",
+            };
             runtime.spawn(async move {
-                let rollback = timeout(ROLLBACK_TIMEOUT, client.batch_execute("ROLLBACK"));
-                if let Ok(Ok(())) = rollback.await {
+                let cleanup = timeout(ROLLBACK_TIMEOUT, client.batch_execute(sql));
+                if let Ok(Ok(())) = cleanup.await {
                     drop(DropGuard::dismiss(client));
                 }
             });
@@ -176,7 +231,8 @@ fn connect_error(pool: &Pool, error: &PoolError) -> DatabaseError {
 
 fn convert(error: &Error) -> DatabaseError {
     if let Some(response) = error.as_db_error() {
-        return DatabaseError::new(Some(response.code().code()), response.message());
+        let code = response.code().code();
+        return with_advice(DatabaseError::new(Some(code), response.message()));
     }
     // The message names only the kind of the error, which has no other accessor. Its source has the cause.
     let message = with_sources(error.to_string(), error.source());

@@ -68,12 +68,14 @@ impl PoolConnection for Bb8Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TransactionState {
     Idle,
+    /// A statement outside a transaction has not completed.
+    Querying,
     Open,
     /// A `BEGIN`, `COMMIT` or `ROLLBACK` has not completed, a `BEGIN` has failed, or the session was discarded.
     Unknown,
 }
 
-/// A pooled connection that is closed on drop, unless it is known to have no open transaction.
+/// A pooled connection that is closed on drop, unless it is known to be idle.
 struct Checkout<C: PoolConnection> {
     connection: Option<C>,
     state: TransactionState,
@@ -117,6 +119,15 @@ impl<C: PoolConnection> Checkout<C> {
             self.state = TransactionState::Idle;
         }
         ended
+    }
+
+    /// Makes the connection fit for its pool, if the server responds.
+    async fn clean_up(&mut self) {
+        if self.state == TransactionState::Open {
+            drop(self.end("ROLLBACK").await);
+        } else if self.connection().batch_execute("").await.is_ok() {
+            self.state = TransactionState::Idle;
+        }
     }
 }
 
@@ -166,9 +177,15 @@ impl<C: PoolConnection> Session for DieselSession<C> {
         sql: &'static str,
         parameters: &[&[u8]],
     ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        let state = self.0.state;
+        if state == TransactionState::Idle {
+            self.0.state = TransactionState::Querying;
+        }
         let rows = RawQuery { sql, parameters }
             .load::<Vec<u8>>(self.connection())
             .await;
+        self.0.state = state;
+
         Ok(rows.map_err(|error| convert(&error))?.into_iter().next())
     }
 
@@ -201,7 +218,9 @@ impl<C: PoolConnection> Session for DieselSession<C> {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         match self.0.state {
             TransactionState::Open => self.0.end("ROLLBACK").await,
-            TransactionState::Idle | TransactionState::Unknown => Ok(()),
+            TransactionState::Idle | TransactionState::Querying | TransactionState::Unknown => {
+                Ok(())
+            }
         }
     }
 
@@ -218,18 +237,21 @@ impl<C: PoolConnection> Session for DieselSession<C> {
     }
 }
 
-/// Rolls back an open transaction in a task, if there is a tokio runtime. The connection stays checked out until the
-/// rollback ends or times out, so a statement that is still running counts towards the pool's size.
+/// Rolls back an open transaction, or tests the connection of a cancelled query, in a task if there is a tokio runtime.
+/// The connection stays checked out until that ends or times out, so a statement that is still running counts towards
+/// the pool's size.
 impl<C: PoolConnection> Drop for DieselSession<C> {
     fn drop(&mut self) {
-        if let (TransactionState::Open, Ok(runtime)) = (self.0.state, Handle::try_current()) {
+        if let TransactionState::Open | TransactionState::Querying = self.0.state
+            && let Ok(runtime) = Handle::try_current()
+        {
             let mut checkout = Checkout {
                 connection: self.0.connection.take(),
-                state: TransactionState::Open,
+                state: self.0.state,
                 has_reported_begin: self.0.has_reported_begin,
             };
             runtime.spawn(async move {
-                drop(timeout(ROLLBACK_TIMEOUT, checkout.end("ROLLBACK")).await);
+                timeout(ROLLBACK_TIMEOUT, checkout.clean_up()).await.ok();
             });
         }
     }

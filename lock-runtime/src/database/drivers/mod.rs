@@ -7,9 +7,16 @@ mod diesel;
 #[cfg(feature = "sea-orm-2")]
 mod sea_orm;
 #[cfg(any(feature = "sqlx-08", feature = "sqlx-09"))]
-pub(crate) mod sqlx;
+mod sqlx;
+#[cfg(any(
+    feature = "deadpool-postgres-015",
+    feature = "sqlx-08",
+    feature = "sqlx-09"
+))]
+pub(crate) mod unprepared;
 
-/// How long the rollback of a dropped PostgreSQL session may take before its connection is considered unresponsive.
+/// How long the rollback or test of a dropped PostgreSQL session may take before its connection is considered
+/// unresponsive.
 const ROLLBACK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Converts an error of sqlx that does not come from the server. sqlx 0.9 quotes a character of a password that it

@@ -4,11 +4,15 @@
 //! when dropped. PostgreSQL warns about a `BEGIN` inside a transaction and a `ROLLBACK` outside one. A session
 //! therefore always keeps a transaction open, using an empty one between two real ones.
 
+use std::mem::DropGuard;
+use std::sync::LazyLock;
+
 use sea_orm_2::{
     ConnAcquireErr, ConnectionTrait, DatabaseConnection, DatabaseConnectionType,
     DatabaseTransaction, DbBackend, DbErr, RuntimeErr, Statement, TransactionTrait,
 };
 use sqlx_core_09::rt::{spawn, timeout};
+use tokio::runtime::{Builder, Handle};
 
 use super::{ROLLBACK_TIMEOUT, client_error};
 use crate::database::limits::{pool_timeout_error, wait_with_requeue};
@@ -17,7 +21,25 @@ use crate::database::{Database, DatabaseError, Dialect, PoolWatch, Session, Shar
 #[derive(Debug)]
 pub struct SeaSession {
     transaction: Option<DatabaseTransaction>,
+    /// Whether a statement may be running: one of ours that was cancelled, or one of the guarded function.
+    may_be_busy: bool,
     is_discarded: bool,
+}
+
+/// Drops a value, and closes the pooled connection that it holds, for which `SeaORM` has no method.
+///
+/// sqlx returns a dropped connection to its pool in a task, which first waits for the server without a time limit. A
+/// runtime that has shut down drops that task instead, and sqlx then closes the connection and frees its slot.
+fn close<T>(holder: T) {
+    static STOPPED_RUNTIME: LazyLock<Option<Handle>> = LazyLock::new(|| {
+        let runtime = Builder::new_current_thread().build().ok()?;
+        let handle = runtime.handle().clone();
+        runtime.shutdown_background();
+        Some(handle)
+    });
+
+    let _context = STOPPED_RUNTIME.as_ref().map(Handle::enter);
+    drop(holder);
 }
 
 fn is_postgres_pool(database: &DatabaseConnection) -> bool {
@@ -53,7 +75,11 @@ impl Database for DatabaseConnection {
         }
         let pool = self.get_postgres_connection_pool();
         let is_queued = pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections();
-        let wait = |time| async move { timeout(time, self.begin()).await.ok() };
+        let wait = |time| async move {
+            // If the `BEGIN` is cancelled, its connection is out of reach for a test.
+            let mut begin = DropGuard::new(self.begin(), close);
+            timeout(time, &mut *begin).await.ok()
+        };
         let limit = pool.options().get_acquire_timeout();
         let begun = match wait_with_requeue(limit, is_queued, wait).await {
             None | Some(Err(DbErr::ConnectionAcquire(ConnAcquireErr::Timeout))) => {
@@ -63,6 +89,7 @@ impl Database for DatabaseConnection {
         };
         Ok(SeaSession {
             transaction: Some(begun.map_err(|error| convert(&error))?),
+            may_be_busy: false,
             is_discarded: false,
         })
     }
@@ -80,8 +107,16 @@ impl SharedDatabase for DatabaseConnection {
 impl SeaSession {
     /// Runs unprepared SQL, which can contain several statements. The SQL must leave a transaction open.
     async fn send(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        self.may_be_busy = true;
         let sent = self.connection().execute_unprepared(sql).await;
         sent.map(drop).map_err(|error| convert(&error))
+    }
+
+    /// Ends the real transaction with `sql`, after which the guarded function sends no more statements.
+    async fn end(&mut self, sql: &str) -> Result<(), DatabaseError> {
+        let ended = self.send(sql).await;
+        self.may_be_busy = ended.is_err();
+        ended
     }
 }
 
@@ -106,7 +141,11 @@ impl Session for SeaSession {
     ) -> Result<Option<Vec<u8>>, DatabaseError> {
         let values = parameters.iter().map(|bytes| bytes.to_vec().into());
         let statement = Statement::from_sql_and_values(DbBackend::Postgres, sql, values);
+
+        let was_busy = std::mem::replace(&mut self.may_be_busy, true);
         let rows = self.connection().query_all_raw(statement).await;
+        self.may_be_busy = was_busy;
+
         let first =
             rows.and_then(|rows| rows.first().map(|row| row.try_get_by_index(0)).transpose());
         first.map_err(|error| convert(&error))
@@ -120,7 +159,7 @@ impl Session for SeaSession {
     }
 
     async fn commit(&mut self) -> Result<(), DatabaseError> {
-        let committed = self.send("COMMIT; BEGIN").await;
+        let committed = self.end("COMMIT; BEGIN").await;
         // PostgreSQL skips the `BEGIN` after a failed `COMMIT`, so send it again.
         if committed.as_ref().is_err_and(|error| error.code.is_some()) {
             drop(self.send("BEGIN").await);
@@ -131,7 +170,7 @@ impl Session for SeaSession {
     /// Rolls back with `AND CHAIN`, which begins a new transaction only if one was open. If a nested transaction fails
     /// to begin, `SeaORM` ends ours too, and an unconditional `BEGIN` would then leave a transaction open in the pool.
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
-        self.send("ROLLBACK AND CHAIN").await
+        self.end("ROLLBACK AND CHAIN").await
     }
 
     async fn commit_and_begin(&mut self, sql: &'static str) -> Result<(), DatabaseError> {
@@ -143,17 +182,27 @@ impl Session for SeaSession {
     }
 }
 
-/// Makes the server terminate a discarded connection, because `SeaORM` cannot close an individual one.
+/// Tests a connection that may be busy in a task, and closes it unless the server responds in time. The connection stays
+/// checked out until then, so a statement that is still waiting on the server counts towards the pool's size.
 impl Drop for SeaSession {
     fn drop(&mut self) {
-        if let Some(transaction) = self.transaction.take().filter(|_| self.is_discarded) {
-            spawn(async move {
-                let close = transaction.execute_unprepared(
-                    "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())",
-                );
-                drop(timeout(ROLLBACK_TIMEOUT, close).await);
-            });
-        }
+        let needs_cleanup = self.may_be_busy || self.is_discarded;
+        let Some(transaction) = self.transaction.take_if(|_| needs_cleanup) else {
+            return;
+        };
+
+        // The server ends a discarded connection, because `close` only works if sqlx has its tokio feature.
+        let sql = if self.is_discarded {
+            "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())"
+        } else {
+            ""
+        };
+        spawn(async move {
+            let cleanup = timeout(ROLLBACK_TIMEOUT, transaction.execute_unprepared(sql)).await;
+            if cleanup.is_err() {
+                close(transaction);
+            }
+        });
     }
 }
 

@@ -95,12 +95,26 @@ diesel_driver!(Bb8, bb8, |url, connections| {
     let builder = bb8::Pool::builder().max_size(connections);
     builder
         .connection_timeout(PATIENCE)
+        // As the manual advises, because bb8 keeps a connection whose test was cancelled.
+        .test_on_check_out(false)
         .build_unchecked(manager(url))
 });
 
 driver_tests!(sea_orm_2, SeaOrm);
 driver_tests!(diesel_with_deadpool, Deadpool);
 driver_tests!(diesel_with_bb8, Bb8);
+
+#[tokio::test]
+async fn sea_orm_replaces_silent_connections_without_a_test_at_checkout() {
+    let pool = async |url: &str, connections| {
+        let mut options = ConnectOptions::new(url);
+        options
+            .max_connections(connections)
+            .test_before_acquire(false);
+        sea_orm::Database::connect(options).await.unwrap()
+    };
+    lock_tests::drivers::failover::check_recovery::<SeaOrm>(pool).await;
+}
 
 /// `#[sqlx::test]` reads its server from a variable, so it gets a process of its own.
 #[test]
