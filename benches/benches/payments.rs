@@ -1,7 +1,18 @@
 //! A debit of three statements, next to the same in plain SQL. Each answer of Redis and PostgreSQL is 0.5 ms late.
 //!
-//! Run it with `cargo bench --package lock-benches --bench payments --features sqlx`.
+//! Run it with `cargo bench --package lock-benches --bench payments --features sqlx`. To compare the database drivers
+//! instead, end the command with `--features drivers -- drivers`.
 
+#[cfg(feature = "drivers")]
+#[path = "payments/drivers.rs"]
+mod drivers;
+#[cfg(not(feature = "drivers"))]
+mod drivers {
+    #[expect(clippy::unused_async, reason = "it replaces an async function")]
+    pub(crate) async fn compare(_: &crate::Shop, _: &str) -> Result<(), crate::Error> {
+        Err("to compare the drivers, add `--features drivers`".into())
+    }
+}
 #[path = "payments/overload.rs"]
 mod overload;
 
@@ -28,9 +39,9 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// What one process has.
 #[derive(Clone)]
-struct Shop {
+struct Shop<P = PgPool> {
     locks: LockManager,
-    db: PgPool,
+    db: P,
 }
 
 #[derive(Clone, Copy)]
@@ -66,6 +77,11 @@ const CHECKED_WAYS: [(Way, &str); 3] = [
 
 const READ: &str = "SELECT cents FROM accounts WHERE id = $1";
 const READ_AND_LOCK: &str = "SELECT cents FROM accounts WHERE id = $1 FOR UPDATE";
+const WRITE: &str = "UPDATE accounts SET cents = $2 WHERE id = $1";
+const BOOK: &str = "INSERT INTO ledger VALUES ($1, $2)";
+const CLAIM: &str =
+    "INSERT INTO requests VALUES ($1) ON CONFLICT (id) DO UPDATE SET id = $1 RETURNING answer";
+const STORE: &str = "UPDATE requests SET answer = $2 WHERE id = $1";
 
 async fn debit(
     tx: &mut PgConnection,
@@ -75,13 +91,13 @@ async fn debit(
 ) -> Result<i64, Error> {
     let read = sqlx::query_scalar(read).bind(account);
     let cents: i64 = read.fetch_one(&mut *tx).await?;
-    let write = sqlx::query("UPDATE accounts SET cents = $2 WHERE id = $1");
+    let write = sqlx::query(WRITE);
     write
         .bind(account)
         .bind(cents - 1)
         .execute(&mut *tx)
         .await?;
-    let book = sqlx::query("INSERT INTO ledger VALUES ($1, $2)");
+    let book = sqlx::query(BOOK);
     book.bind(account).bind(id).execute(tx).await?;
     Ok(cents - 1)
 }
@@ -94,16 +110,14 @@ async fn checked_debit(tx: &mut PgConnection, account: i64, id: i64) -> Result<i
         "UPDATE accounts SET cents = cents - 1 WHERE id = $1 AND cents >= 1 RETURNING cents",
     );
     let cents = write.bind(account).fetch_one(&mut *tx).await?;
-    let book = sqlx::query("INSERT INTO ledger VALUES ($1, $2)");
+    let book = sqlx::query(BOOK);
     book.bind(account).bind(id).execute(tx).await?;
     Ok(cents)
 }
 
 async fn plain_sql(shop: Shop, way: Way, account: i64, id: i64) -> Result<i64, Error> {
     let mut tx = shop.db.begin().await?;
-    let claim = sqlx::query_scalar(
-        "INSERT INTO requests VALUES ($1) ON CONFLICT (id) DO UPDATE SET id = $1 RETURNING answer",
-    );
+    let claim = sqlx::query_scalar(CLAIM);
     if let Some(answer) = claim.bind(id).fetch_one(&mut *tx).await? {
         return Ok(answer);
     }
@@ -111,7 +125,7 @@ async fn plain_sql(shop: Shop, way: Way, account: i64, id: i64) -> Result<i64, E
         Way::CheckedPlainSql => checked_debit(&mut tx, account, id).await?,
         _ => debit(&mut tx, READ_AND_LOCK, account, id).await?,
     };
-    let store = sqlx::query("UPDATE requests SET answer = $2 WHERE id = $1");
+    let store = sqlx::query(STORE);
     store.bind(id).bind(answer).execute(&mut *tx).await?;
     tx.commit().await?;
     Ok(answer)
@@ -166,31 +180,44 @@ async fn without_account_key(shop: Shop, account: i64, id: i64) -> Result<i64, E
     checked_debit(tx, account, id).await
 }
 
-/// Pays until the end, and returns the time of each call.
-async fn customer(
-    shop: Shop,
-    way: Way,
+async fn pay(shop: Shop, way: Way, account: i64, id: i64) -> Result<i64, Error> {
+    match way {
+        Way::PlainSql | Way::CheckedPlainSql => plain_sql(shop, way, account, id).await,
+        Way::TwoAttributes => two_attributes(shop, account, id).await,
+        Way::Optional => optional(shop, account, id).await,
+        Way::Background => background(shop, account, id).await,
+        Way::OncePer => once_per(&shop, account, id).await,
+        Way::Unused => unused(&shop, account, id).await,
+        Way::WithDecline => Ok(with_decline(shop, account, id).await?.unwrap_or_default()),
+        Way::CheckedWithKey => with_account_key(shop, account, id).await,
+        Way::CheckedWithoutKey => without_account_key(shop, account, id).await,
+    }
+}
+
+/// Pays until the end, and returns the time of each call. `pay` takes the account and the payment's id.
+async fn customer<F: Future<Output = Result<i64, Error>>>(
+    pay: impl Fn(i64, i64) -> F,
     accounts: i64,
     end: Instant,
 ) -> Result<Vec<Duration>, Error> {
     let mut times = Vec::new();
     while Instant::now() < end {
         let (id, began) = (PAYMENTS.fetch_add(1, Ordering::Relaxed), Instant::now());
-        let (shop, account) = (shop.clone(), id % accounts);
-        match way {
-            Way::PlainSql | Way::CheckedPlainSql => plain_sql(shop, way, account, id).await?,
-            Way::TwoAttributes => two_attributes(shop, account, id).await?,
-            Way::Optional => optional(shop, account, id).await?,
-            Way::Background => background(shop, account, id).await?,
-            Way::OncePer => once_per(&shop, account, id).await?,
-            Way::Unused => unused(&shop, account, id).await?,
-            Way::WithDecline => with_decline(shop, account, id).await?.unwrap_or_default(),
-            Way::CheckedWithKey => with_account_key(shop, account, id).await?,
-            Way::CheckedWithoutKey => without_account_key(shop, account, id).await?,
-        };
+        pay(id % accounts, id).await?;
         times.push(began.elapsed());
     }
     Ok(times)
+}
+
+/// Runs a customer in a task for each of the `payers`. Returns the times of all calls.
+async fn serve<F: Future<Output = Result<i64, Error>> + Send + 'static>(
+    payers: impl Iterator<Item = impl Fn(i64, i64) -> F + Send + 'static>,
+    accounts: i64,
+) -> Result<Vec<Duration>, Error> {
+    let end = Instant::now() + TURN;
+    let customers = payers.map(|pay| tokio::spawn(customer(pay, accounts, end)));
+    let times: Result<Vec<_>, _> = try_join_all(customers).await?.into_iter().collect();
+    Ok(times?.concat())
 }
 
 /// Each shop has so many tasks. Returns the times of all calls.
@@ -200,13 +227,11 @@ async fn turn(
     tasks: usize,
     accounts: i64,
 ) -> Result<Vec<Duration>, Error> {
-    let end = Instant::now() + TURN;
-    let customers = shops
+    let payers = shops
         .iter()
-        .flat_map(|shop| std::iter::repeat_n(shop, tasks));
-    let customers = customers.map(|shop| tokio::spawn(customer(shop.clone(), way, accounts, end)));
-    let times: Result<Vec<_>, _> = try_join_all(customers).await?.into_iter().collect();
-    Ok(times?.concat())
+        .flat_map(|shop| std::iter::repeat_n(shop.clone(), tasks))
+        .map(|shop| move |account, id| pay(shop.clone(), way, account, id));
+    serve(payers, accounts).await
 }
 
 async fn other_queries(db: &PgPool) -> Result<Vec<Duration>, Error> {
@@ -278,6 +303,15 @@ async fn longest_waits(shops: &[Shop]) -> Result<(), Error> {
     Ok(())
 }
 
+async fn compare_ways(shops: &[Shop], database: &str) -> Result<(), Error> {
+    for (replicas, tasks, accounts) in [(1, 1, 1000), (1, 64, 1000), (1, 64, 1), (4, 64, 1)] {
+        rates(&shops[..replicas], &WAYS, tasks, accounts).await?;
+    }
+    rates(&shops[..1], &CHECKED_WAYS, 64, 1).await?;
+    longest_waits(shops).await?;
+    overload::compare(&shops[0].locks, database).await
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let (postgres, redis) = (Postgres::start(), RedisServer::start());
@@ -303,12 +337,13 @@ async fn main() -> Result<(), Error> {
         machine(),
         load()
     );
-    for (replicas, tasks, accounts) in [(1, 1, 1000), (1, 64, 1000), (1, 64, 1), (4, 64, 1)] {
-        rates(&shops[..replicas], &WAYS, tasks, accounts).await?;
+
+    if std::env::args().any(|argument| argument == "drivers") {
+        drivers::compare(&shops[0], &database).await?;
+    } else {
+        compare_ways(&shops, &database).await?;
     }
-    rates(&shops[..1], &CHECKED_WAYS, 64, 1).await?;
-    longest_waits(&shops).await?;
-    overload::compare(&shops[0].locks, &database).await?;
+
     let is_balanced =
         "SELECT (SELECT sum(1000000000 - cents) FROM accounts) = (SELECT count(*) FROM ledger)";
     assert_eq!(postgres.query(is_balanced), "t", "an update was lost");
