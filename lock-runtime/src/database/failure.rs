@@ -21,7 +21,7 @@ pub(super) enum Cause {
     NoLogin,
     ReadOnly,
     /// A prepared statement is missing or already exists, because a pooler moved the session to another server
-    /// connection.
+    /// connection, or the pool has run `DISCARD ALL`.
     PreparedStatementMismatch,
     /// An earlier statement of the transaction has failed. This crate also uses it for other errors that `tries::open`
     /// should retry after a rollback.
@@ -129,7 +129,7 @@ pub(super) const FIX_SETTINGS: &str = "if the function changes its `search_path`
 const FIX_TABLE: &str = "call `transaction::create_table` at startup, or copy `migrations/lock_claims_v1.sql` of `lock-runtime` into your migrations";
 const FIX_GRANT: &str =
     "run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1` for this user";
-const FIX_POOLER: &str = "a pooler must support prepared statements, so set `max_prepared_statements` in PgBouncer 1.21 or later, or connect past it";
+const FIX_POOLER: &str = "to keep prepared statements behind a pooler, set `max_prepared_statements` in PgBouncer 1.21 or later, or connect past it";
 const IGNORED_FAILURE: &str =
     "the function has ignored a failed statement; return its error, or run it in a savepoint";
 

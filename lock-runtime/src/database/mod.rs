@@ -136,11 +136,11 @@ pub trait Session: Send + 'static {
     /// its last statement, and a pool that keeps such connections runs out of them.
     fn discard(&mut self);
 
-    /// Returns whether `create_table` should test that a prepared statement outlasts the session. That only works with
-    /// a pool that hands out a returned connection at once.
+    /// Returns how many connections the pool has, if `create_table` should test that a prepared statement outlasts the
+    /// session. That only works with a pool that hands out a returned connection at once.
     #[doc(hidden)]
-    fn __needs_statement_check(&self) -> bool {
-        false
+    fn __connections_to_check(&self) -> usize {
+        0
     }
 }
 

@@ -186,6 +186,19 @@ async fn a_pool_that_recycles_with_discard_all_needs_unprepared() {
 }
 
 #[tokio::test]
+async fn create_table_detects_discard_all_in_a_pool_with_many_idle_connections() {
+    let postgres = Postgres::start();
+    let discard = RecyclingMethod::Custom("DISCARD ALL".to_owned());
+    let db = builder_with(&postgres.url(), discard).max_size(4);
+    let db = db.build().unwrap();
+    let all = futures_util::future::try_join_all((0..4).map(|_| db.get())).await;
+    drop(all.unwrap());
+
+    let error = create_table(&db).await.unwrap_err();
+    assert!(error.to_string().contains("unprepared(&pool)"), "{error}");
+}
+
+#[tokio::test]
 async fn a_pooler_without_prepared_statements_needs_unprepared() {
     let postgres = Postgres::start();
     // Otherwise, the statements would survive for as long as the pooler picks the same server connection.

@@ -181,8 +181,10 @@ impl Session for DeadpoolSession {
         self.is_discarded = true;
     }
 
-    fn __needs_statement_check(&self) -> bool {
-        self.is_prepared
+    fn __connections_to_check(&self) -> usize {
+        let client = self.client.as_ref().filter(|_| self.is_prepared);
+        let pool = client.and_then(|client| Object::pool(client));
+        pool.map_or(0, |pool| pool.status().size)
     }
 }
 

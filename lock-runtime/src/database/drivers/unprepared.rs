@@ -14,7 +14,8 @@ pub struct Unprepared<'a, P>(&'a P);
 /// if the pool recycles its connections with `DISCARD ALL`. Write `database = unprepared(&pool)`, and
 /// `create_table(&unprepared(&pool))`. PostgreSQL then plans each statement again, and sqlx needs two extra round trips.
 ///
-/// Your own queries must be unnamed too: add `.persistent(false)` with sqlx, and use `query_typed` with deadpool-postgres.
+/// Your own queries must not keep prepared statements either. With sqlx, add `.persistent(false)`. With deadpool-postgres,
+/// avoid `prepare_cached`, and use `query_typed` behind a pooler.
 ///
 /// Requires the `sqlx-08`, `sqlx-09` or `deadpool-postgres-015` feature.
 #[doc(alias = "pgbouncer")]
@@ -81,7 +82,7 @@ impl<P: SharedDatabase<Shared: Database<Session: UnnamedStatements>>> SharedData
 pub(super) fn with_advice(mut error: DatabaseError) -> DatabaseError {
     if Cause::of(&error) == Cause::PreparedStatementMismatch {
         error.message.push_str(
-            "; to do without prepared statements, pass `unprepared(&pool)` as `database` and to `create_table`",
+            "; a pooler or `DISCARD ALL` can cause this, so pass `unprepared(&pool)` as `database` and to `create_table`",
         );
     }
     error
