@@ -128,6 +128,7 @@ async fn a_stop_after_the_next_due_time_is_an_error_even_without_repeat() {
     sleep(SECOND * 70).await;
     locks.shutdown(GRACE).await;
     assert_lines(&[
+        &["INFO", "outside `repeat`"],
         &["job started"],
         &["WARN", "took longer than catch_up"],
         &["ERROR", "lockctl rerun KEY", "`key` argument"],

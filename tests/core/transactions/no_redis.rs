@@ -12,6 +12,14 @@ fn replica() -> LockManager {
     builder.prefix("shop:").build().unwrap()
 }
 
+async fn start_replicas(db: &PgPool) -> [LockManager; 4] {
+    let replicas = [(); 4].map(|()| replica());
+    for locks in &replicas {
+        locks.scope(create_table(db)).await.unwrap();
+    }
+    replicas
+}
+
 #[track_caller]
 fn assert_needs_redis<T: std::fmt::Debug>(outcome: Result<T, LockError>) {
     let error = outcome.unwrap_err();
@@ -86,7 +94,7 @@ fn warnings() -> Vec<String> {
 async fn each_call_that_it_serves_happens_once_and_excludes_other_replicas() {
     let (postgres, db) = start().await;
     logs::capture();
-    let replicas = [(); 4].map(|()| replica());
+    let replicas = start_replicas(&db).await;
     assert!(replicas[0].ready().await);
 
     for id in 1..=3 {
@@ -118,7 +126,7 @@ async fn each_call_that_it_serves_happens_once_and_excludes_other_replicas() {
 async fn a_repeated_cron_job_commits_once_without_a_warning() {
     let (postgres, db) = start().await;
     logs::capture();
-    let replicas = [(); 4].map(|()| replica());
+    let replicas = start_replicas(&db).await;
     for locks in &replicas {
         let db = db.clone();
         tokio::spawn(locks.repeat(move || nightly(db.clone())));
