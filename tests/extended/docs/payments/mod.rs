@@ -73,13 +73,16 @@ async fn a_crash_charges_once_even_if_the_retry_comes_after_a_day() {
 async fn a_restart_of_the_only_redis_during_the_charge_charges_once() {
     let backend = Backend::start(1).await;
     let [first, second] = [(); 2].map(|()| backend.service("axum"));
-    let (process, _second_process) = tokio::join!(first.start(), second.start());
+    let (mut process, _second_process) = tokio::join!(first.start(), second.start());
     backend.hold(&first, process.pid());
     backend.provider.hide_charges(true);
     let (answer, ()) = tokio::join!(first.pay("3:a", 500), async {
         backend.until_held(1).await;
+        // A running process would restore its lock before the second one asks for it.
+        process.pause();
         backend.fleet.servers()[0].restart(Disk::Lose).await;
         assert_charged_but_not_booked(&backend, &second, "3:a").await;
+        process.resume();
         backend.release();
     });
     backend.assert_paid_once("3:a", answer).await;
