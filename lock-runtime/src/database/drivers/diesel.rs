@@ -68,8 +68,8 @@ impl PoolConnection for Bb8Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TransactionState {
     Idle,
-    /// A statement outside a transaction has not completed.
-    Querying,
+    /// No transaction is open, but a statement has not completed, or the server has rejected a `COMMIT` or `ROLLBACK`.
+    Untested,
     Open,
     /// A `BEGIN`, `COMMIT` or `ROLLBACK` has not completed, a `BEGIN` has failed, or the session was discarded.
     Unknown,
@@ -114,10 +114,13 @@ impl<C: PoolConnection> Checkout<C> {
         self.report_end(sql == "COMMIT");
         let ended = self.connection().batch_execute(sql).await;
         let ended = ended.map_err(|error| convert(&error));
-        if !ended.as_ref().is_err_and(|error| error.code.is_none()) {
-            *self.connection().transaction_state() = AnsiTransactionManager::default();
-            self.state = TransactionState::Idle;
-        }
+        self.state = match &ended {
+            Ok(()) => TransactionState::Idle,
+            // The server may be closing the connection, which the pool would notice too late.
+            Err(error) if error.code.is_some() => TransactionState::Untested,
+            Err(_) => return ended,
+        };
+        *self.connection().transaction_state() = AnsiTransactionManager::default();
         ended
     }
 
@@ -179,7 +182,7 @@ impl<C: PoolConnection> Session for DieselSession<C> {
     ) -> Result<Option<Vec<u8>>, DatabaseError> {
         let state = self.0.state;
         if state == TransactionState::Idle {
-            self.0.state = TransactionState::Querying;
+            self.0.state = TransactionState::Untested;
         }
         let rows = RawQuery { sql, parameters }
             .load::<Vec<u8>>(self.connection())
@@ -218,7 +221,7 @@ impl<C: PoolConnection> Session for DieselSession<C> {
     async fn rollback(&mut self) -> Result<(), DatabaseError> {
         match self.0.state {
             TransactionState::Open => self.0.end("ROLLBACK").await,
-            TransactionState::Idle | TransactionState::Querying | TransactionState::Unknown => {
+            TransactionState::Idle | TransactionState::Untested | TransactionState::Unknown => {
                 Ok(())
             }
         }
@@ -237,12 +240,12 @@ impl<C: PoolConnection> Session for DieselSession<C> {
     }
 }
 
-/// Rolls back an open transaction, or tests the connection of a cancelled query, in a task if there is a tokio runtime.
+/// Rolls back an open transaction, or tests a connection that may be unusable, in a task if there is a tokio runtime.
 /// The connection stays checked out until that ends or times out, so a statement that is still running counts towards
 /// the pool's size.
 impl<C: PoolConnection> Drop for DieselSession<C> {
     fn drop(&mut self) {
-        if let TransactionState::Open | TransactionState::Querying = self.0.state
+        if let TransactionState::Open | TransactionState::Untested = self.0.state
             && let Ok(runtime) = Handle::try_current()
         {
             let mut checkout = Checkout {
