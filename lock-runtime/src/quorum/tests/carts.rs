@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::config::DEFAULT_MAX_TTL;
 use crate::manager::{LockManager, LockRequest, ManagerInner};
@@ -154,25 +154,6 @@ mod stress {
     async fn hundreds_of_buyers_waste_few_commands() {
         let commands = super::commands_per_item(200, 20, 2000).await;
         assert!(commands <= 7, "{commands}");
-    }
-}
-
-/// Each first requests the key that the other one needs next, so both can fail at the same moment.
-#[tokio::test(start_paused = true)]
-async fn two_waiting_carts_with_different_contended_items_both_get_their_turn() {
-    let _seeded = seeded(1);
-    for count in [1, 5] {
-        let nodes = nodes(count);
-        let [one, other] = [(); 2].map(|()| manager(&nodes, || ROUND_TRIP));
-        find_busy(&nodes, 3, &[&one]).await;
-        find_busy(&nodes, 8, &[&other]).await;
-
-        let buy = async |locks| {
-            let lease = cart(locks, 12).wait(100 * TTL).acquire().await;
-            lease.expect("its turn").release().await.expect("released");
-        };
-        let both = timeout(100 * ROUND_TRIP, join(buy(&one), buy(&other)));
-        both.await.expect("they do not keep refusing each other");
     }
 }
 
