@@ -81,8 +81,8 @@
 //! its result, but any other enclosing function is cancelled with `CommitUnknown`.
 
 #[cfg(feature = "remember")]
-pub use crate::call::DatabaseRequest;
-pub use crate::call::TransactionRequest;
+pub use crate::builder::remember::DatabaseRequest;
+pub use crate::builder::transaction::TransactionRequest;
 #[cfg(any(
     feature = "deadpool-postgres-015",
     feature = "sqlx-08",

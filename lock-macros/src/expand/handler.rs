@@ -1,5 +1,5 @@
 //! Generates the code that recognizes an axum handler by the types of its parameters. See
-//! `lock-runtime/src/call/by_type/extractor.rs`.
+//! `lock-runtime/src/by_type/extractor.rs`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};

@@ -10,20 +10,12 @@
 #[cfg(feature = "macros")]
 mod abandoned;
 mod body;
-mod builder;
-pub(crate) mod by_type;
 mod database_outage;
 mod dropped;
 #[cfg(feature = "macros")]
-mod handler;
-#[cfg(feature = "axum")]
-mod http;
-#[cfg(feature = "remember")]
-pub(crate) mod once_per;
+pub(crate) mod handler;
 pub(crate) mod outcome;
-mod report;
-#[cfg(feature = "remember")]
-mod request_hash;
+pub(crate) mod report;
 mod shared_keys;
 mod start;
 mod task;
@@ -50,12 +42,6 @@ use database_outage::PoolMonitor;
 use outcome::{Begun, Encode, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Success};
 
 pub use body::{assert_held, running_lease};
-pub use builder::Finish;
-#[cfg(feature = "remember")]
-pub use builder::remember::{DatabaseRequest, Remember, Remembered, Stop};
-pub use builder::transaction::TransactionRequest;
-pub use by_type::error_sources::ErrorSources;
-pub use by_type::failure::{ErrorText, Returned};
 
 /// Holds a body's result while the lock is being released. If the result is not `Send`, the compiler error names this
 /// type.
@@ -287,7 +273,7 @@ impl Guard {
         ended: Ended,
     ) -> impl Future<Output = Result<Option<Arc<Content>>, LockError>> + Send {
         let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
-        if commits && !self.request.options.finishes() && Handle::try_current().is_ok() {
+        if commits && !self.finishes() && Handle::try_current().is_ok() {
             let work = |guard: Self| guard.end(store, ended);
             Either::Left(Box::pin(self.in_task(work, |_| None)))
         } else {
@@ -401,6 +387,11 @@ impl Guard {
             Ended::Failed
         };
         Box::pin(self.end(Nodes::NEW, ended).map(drop))
+    }
+
+    /// Whether the body runs in its own task, because the call has `on_cancel = finish`.
+    pub(crate) fn finishes(&self) -> bool {
+        self.request.options.finishes()
     }
 
     fn lease(&self) -> &Arc<Lease> {

@@ -17,8 +17,6 @@
 )]
 
 #[cfg(feature = "remember")]
-pub(crate) mod codec;
-#[cfg(feature = "remember")]
 pub(crate) mod table;
 pub(crate) mod transaction;
 
@@ -38,7 +36,7 @@ use crate::telemetry::{CALL_LINES, log_or_print};
 const RETURNED_EARLY: &str = "an earlier call has passed its point of no return, and this one has returned Ok before its own";
 
 /// A body's value as JSON, or the reason it cannot be stored.
-pub(super) type Json = Result<Vec<u8>, String>;
+pub(crate) type Json = Result<Vec<u8>, String>;
 
 /// The storage step before the body, which checks whether the work is already done.
 pub trait Outcome: Send + Sync {
@@ -255,9 +253,9 @@ pub enum Begun<O, W> {
 /// The output of a body that has run.
 #[derive(Debug)]
 pub struct Ran<T> {
-    pub(super) output: T,
+    pub(crate) output: T,
     /// Whether `output` came from this body. If not, it is another run's result, which was stored instead.
-    pub(super) is_fresh: bool,
+    pub(crate) is_fresh: bool,
 }
 
 impl<T> Ran<T> {

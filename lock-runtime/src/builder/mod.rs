@@ -5,15 +5,15 @@ mod plain;
 mod settings;
 
 #[cfg(feature = "remember")]
-pub(super) mod remember;
-pub(super) mod transaction;
+pub(crate) mod remember;
+pub(crate) mod transaction;
 
 use std::pin::pin;
 use std::sync::Arc;
 
-use super::by_type::success::{Fallible, JobResult};
-use super::outcome::{Nodes, Ran};
-use super::{Guard, running_lease};
+use crate::by_type::success::{Fallible, JobResult};
+use crate::call::outcome::{Nodes, Ran};
+use crate::call::{Guard, running_lease};
 use crate::error::LockError;
 use crate::jobs::Once;
 use crate::lease::Lease;

@@ -3,7 +3,7 @@
 use axum_core::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 
-use super::by_type::fallback::{FromLockError, FromOutage};
+use crate::by_type::fallback::{FromLockError, FromOutage};
 use crate::error::LockError;
 
 /// See [`LockError::http_status`].

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::Finish;
-use crate::call::by_type::success::JobResult;
+use crate::by_type::success::JobResult;
 use crate::call::outcome::transaction::{Lent, Transaction, transaction_in};
 use crate::call::outcome::{Begun, Encode, Ran};
 use crate::call::{Guard, running_lease};
@@ -129,7 +129,7 @@ impl<D: Database, C> TransactionRequest<D, super::remember::Remember<C>> {
         E: Send + 'static,
     {
         use super::remember::Remembered;
-        use crate::call::outcome::codec::Storable;
+        use crate::codec::Storable;
 
         let (mut guard, codec) = (Guard::new(self.request), Result::<T, E>::codec());
         let outcome = transaction_in(&self.database, self.isolation);
@@ -156,7 +156,7 @@ where
     E: Send + 'static,
 {
     let body = async move { body(lent.connection(), running_lease()).await };
-    if guard.request.options.finishes() {
+    if guard.finishes() {
         Box::pin(guard.spawn(
             transaction,
             body,

@@ -8,17 +8,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Finish;
-use crate::call::by_type::success::JobResult;
-use crate::call::outcome::codec::Storable;
+use crate::by_type::success::JobResult;
 use crate::call::outcome::table::results_in;
 use crate::call::outcome::{Begun, Nodes, Outcome, Ran, Store};
-use crate::call::request_hash;
 use crate::call::{Guard, running_lease};
+use crate::codec::Storable;
 use crate::database::SharedDatabase;
 use crate::error::LockError;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
 use crate::options::{OnCancel, RememberOptions};
+use crate::request_hash;
 
 /// Type parameter of a [`LockRequest`] whose result is stored.
 ///

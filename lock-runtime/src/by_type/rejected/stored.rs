@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use super::{Accepted, Probe};
-use crate::call::outcome::codec::{Codec, is_same_variant};
+use crate::codec::{Codec, is_same_variant};
 use crate::idempotency_key::IdempotencyKey;
 
 /// The type that a function with `once_per` stores.

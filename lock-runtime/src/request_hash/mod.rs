@@ -51,7 +51,7 @@ impl Default for Parameters {
 }
 
 impl Parameters {
-    pub(super) fn push(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), String> {
+    pub(crate) fn push(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), String> {
         let start = self.encoder.bytes().len();
         value
             .serialize(&mut self.encoder)
@@ -65,7 +65,7 @@ impl Parameters {
         Ok(())
     }
 
-    pub(super) fn hash(mut self) -> Box<[u8]> {
+    pub(crate) fn hash(mut self) -> Box<[u8]> {
         self.encoder.remove_nulls(self.trailing_nones);
         self.encoder
             .wrap_in_array(0, self.count - self.trailing_nones);

@@ -4,7 +4,7 @@ use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
-use crate::call::outcome::codec::{Codec, Form};
+use crate::codec::{Codec, Form};
 
 /// The return type of a function with `once_per`.
 #[diagnostic::on_unimplemented(

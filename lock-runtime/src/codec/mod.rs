@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::{Json, Replay};
+use crate::call::outcome::{Encode, Json, Replay};
 use crate::error::{LockError, Redacted};
 use crate::lease::LeaseInner;
 use crate::node::{Content, Kind};
@@ -213,7 +213,7 @@ impl<W, T> Replay for Codec<W, T> {
     }
 }
 
-impl<W, T, E> super::Encode<Result<W, E>> for Codec<W, T> {
+impl<W, T, E> Encode<Result<W, E>> for Codec<W, T> {
     fn write(&self, output: &Result<W, E>, lease: &LeaseInner) -> Option<Json> {
         Some((self.encode)(self, output.as_ref().ok()?, lease))
     }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::Remember;
-use super::request_hash::Parameters;
+use crate::builder::remember::Remember;
 use crate::idempotency_key::IdempotencyKey;
 use crate::manager::LockRequest;
 use crate::options::RedisUse;
+use crate::request_hash::Parameters;
 
 const REQUIRE_KEY: &str = "require a key from the client, because a random one in its place gives up the protection against retries";
 
