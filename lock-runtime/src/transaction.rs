@@ -115,6 +115,6 @@ use crate::{database, manager};
 #[doc(alias = "migrate")]
 pub async fn create_table(database: &impl Database) -> Result<(), DatabaseError> {
     let manager = manager::existing();
-    let parts = manager.as_ref().map(|it| (&*it.quorum, &it.key_check));
+    let parts = manager.as_ref().map(|it| (&*it.context, &it.key_check));
     opaque_future(database::table::prepare(database, parts)).await
 }

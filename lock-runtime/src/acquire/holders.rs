@@ -49,7 +49,7 @@ impl Holders {
         sent_at: Instant,
     ) {
         let key = options.first_key();
-        let now = quorum.runtime.now();
+        let now = quorum.context.runtime.now();
         let earlier = self.take(&key);
         let seen = match (holder, earlier) {
             (Some(holder), earlier) => {
@@ -88,10 +88,10 @@ impl Holders {
         }
         let name = options.name;
         let is_recent =
-            |seen: &Observation| quorum.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
+            |seen: &Observation| quorum.context.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
         let seen = self.take(&options.first_key()).filter(is_recent)?;
         if runs
-            && seen.has_expired(quorum.runtime.now())
+            && seen.has_expired(quorum.context.runtime.now())
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
             log!(warn,
@@ -126,11 +126,11 @@ impl Observation {
     fn new(quorum: &Quorum, options: &LockOptions, holder: Holder, sent_at: Instant) -> Self {
         // A live holder renews with two thirds of the TTL left.
         let is_near_expiry = |left: &Duration| *left < options.ttl / 2;
-        let now = quorum.wall_clock.now();
+        let now = quorum.context.wall_clock.now();
         Self {
             owner: holder.owner,
-            first_seen: quorum.runtime.now(),
-            last_seen: quorum.runtime.now(),
+            first_seen: quorum.context.runtime.now(),
+            last_seen: quorum.context.runtime.now(),
             window: options.timetable().and_then(|it| it.at(now)),
             expires: holder
                 .remaining
@@ -156,14 +156,14 @@ impl Observation {
 
     fn warn_if_stuck(&self, quorum: &Quorum, options: &LockOptions) {
         let name = options.name;
-        let elapsed = quorum.runtime.since(self.first_seen);
+        let elapsed = quorum.context.runtime.since(self.first_seen);
         // The holder may have waited for its database before it started.
         let run_time =
             elapsed.saturating_sub(options.database_timeout() * options.has_transaction().into());
         let is_overdue = match (options.schedule.and_then(Schedule::period), self.window) {
             (Some(period), _) => run_time > period,
             (_, Some(window)) => {
-                run_time > window.period() && window.next < quorum.wall_clock.now()
+                run_time > window.period() && window.next < quorum.context.wall_clock.now()
             }
             _ => false,
         };
@@ -197,7 +197,7 @@ mod tests {
                 remaining: None,
             };
             let options = &locks.lock(key).options;
-            holders.observe(quorum, options, Some(holder), quorum.runtime.now());
+            holders.observe(quorum, options, Some(holder), quorum.context.runtime.now());
         }
         assert!((1..=MAX_KEYS).contains(&holders.seen.locked().len()));
     }

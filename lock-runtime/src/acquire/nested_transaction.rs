@@ -60,7 +60,7 @@ impl WaitingCaller<'_> {
         attempts: &mut u32,
     ) -> Result<(Grants, Option<TransactionSlot>), NotAcquired> {
         let last_attribute = enclosed.last_attribute();
-        let runtime = &self.acquirer.quorum.runtime;
+        let runtime = &self.acquirer.context.runtime;
         let shared = enclosed.shared().unwrap_or(&enclosed.0);
         let mut kept = last_attribute.and_then(|lease| lease.replace_transaction_slot(None));
         let (grants, slot) = loop {
@@ -112,7 +112,7 @@ impl WaitingCaller<'_> {
         let outer = shared.options.name;
         let shutdown = pin!(
             self.acquirer
-                .quorum
+                .context
                 .lifecycle
                 .wait_until_closed(options.origin)
         );

@@ -192,6 +192,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::context::Context;
     use crate::node::MemoryNode;
     use crate::node::watch::Watches;
     use crate::quorum::Fences;
@@ -203,9 +204,8 @@ mod tests {
         let quorum = Quorum::new(
             vec![Arc::new(MemoryNode::new())],
             Duration::from_secs(1),
-            "",
             Fences::default(),
-            Runtime::of_caller(),
+            Context::new("", Runtime::of_caller()),
         );
         let mut release = ReleaseWatch::default();
         release.start(&quorum, &"k".into(), false, false).await;

@@ -9,9 +9,9 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::Acquirer;
+use crate::context::Origin;
 use crate::error::LockError;
 use crate::options::LockOptions;
-use crate::quorum::Origin;
 use crate::util::time::between;
 
 /// The minimum and maximum polling interval if the node does not send release notifications.
@@ -30,9 +30,13 @@ impl Acquirer {
     /// yields, because it is called in loops.
     pub(crate) async fn pause(&self, until: impl Future<Output = ()>) -> Result<(), LockError> {
         yield_now().await;
-        let shutdown = pin!(self.quorum.lifecycle.wait_until_closed(Origin::New));
+        let shutdown = pin!(self.context.lifecycle.wait_until_closed(Origin::New));
         let until = pin!(until);
-        let paused = self.quorum.runtime.run(pin!(select(shutdown, until))).await;
+        let paused = self
+            .context
+            .runtime
+            .run(pin!(select(shutdown, until)))
+            .await;
         let no_timer = || LockError::no_manager("the runtime of the lock manager has no timer");
         paused.map(drop).ok_or_else(no_timer)
     }
@@ -48,7 +52,7 @@ impl Acquirer {
         let mut has_waited = false;
         let mut node = None;
         loop {
-            let sent_at = self.quorum.runtime.now();
+            let sent_at = self.context.runtime.now();
             let Some(watched) = self.quorum.watch(&key, &waiter, node).await else {
                 break;
             };

@@ -71,7 +71,7 @@ async fn wait_before_retry(
     acquisition: &impl Acquisition,
     watch: &mut ReleaseWatch,
 ) -> Result<(), LockError> {
-    let lifecycle = &caller.acquirer.quorum.lifecycle;
+    let lifecycle = &caller.acquirer.context.lifecycle;
     let origin = caller.options.origin;
     let retry_at = watch.next_attempt();
     let is_crowded = watch.crowd.polls_one_node();

@@ -87,7 +87,7 @@ impl WaitingCaller<'_> {
         }
 
         // A shutdown waits for the grants that exist when it starts, so check for one only now.
-        if !quorum.lifecycle.accepts(self.options.origin) {
+        if !quorum.context.lifecycle.accepts(self.options.origin) {
             return Err(LockError::shutting_down(&self.options.first_key()).into());
         }
         Ok(grants)

@@ -44,7 +44,7 @@ pub struct Cleared {
 impl<D: Database> WithDatabase<D> {
     fn limits(&self, time: Duration) -> Limits<'_> {
         Limits {
-            quorum: &self.quorum,
+            context: &self.quorum.context,
             ttl: time,
             max_wait: time,
             busy_after: Some(time),

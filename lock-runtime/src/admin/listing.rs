@@ -49,7 +49,7 @@ type Receipts = BTreeMap<String, Stored>;
 /// empty.
 pub(super) fn pattern(quorum: &Quorum, start: &str) -> Result<LockKey, LockError> {
     let pattern = LockKey::from(format!("{start}*"));
-    if quorum.prefix.is_empty() && start.is_empty() {
+    if quorum.context.prefix.is_empty() && start.is_empty() {
         let reason = "a list needs a prefix, because other keys can look like locks; set LOCK_PREFIX, or give the start of the keys";
         return Err(LockError::invalid_key(&pattern, reason));
     }
@@ -68,7 +68,7 @@ pub(crate) async fn list(
     let has_database = receipts.is_some();
     let receipts = receipts.unwrap_or_default();
     let scan = Arc::new(Scan {
-        start: [&quorum.prefix, start].concat(),
+        start: [&quorum.context.prefix, start].concat(),
         // Fetch one extra key to detect whether the list is truncated.
         limit: limit.saturating_add(1),
         timeout: quorum.long_deadline().timeout(),
@@ -81,7 +81,7 @@ pub(crate) async fn list(
             Either::Right(_) => None,
         }
     };
-    let (reason, votes) = match quorum.runtime.run_to_end(work).await.flatten() {
+    let (reason, votes) = match quorum.context.runtime.run_to_end(work).await.flatten() {
         Some(listing) if listing.has_quorum || has_database => {
             return Ok(listing);
         }
@@ -107,11 +107,11 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     found.retain(|key| {
         ![RERUNS, RERUNS_LOCK, VOTES]
             .map(Some)
-            .contains(&key.strip_prefix(&*quorum.prefix))
+            .contains(&key.strip_prefix(&*quorum.context.prefix))
     });
     let reruns = quorum.reruns(&RERUNS.into()).await.unwrap_or_default();
     for key in reruns.keys() {
-        scan.add(&mut found, &key.prefixed(&quorum.prefix));
+        scan.add(&mut found, &key.prefixed(&quorum.context.prefix));
     }
     for key in receipts.keys() {
         scan.add(&mut found, key);
@@ -119,7 +119,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     let is_truncated = found.len() == scan.limit;
     let keys = found.into_iter().take(scan.limit - 1);
     let keys: Vec<_> = keys
-        .filter_map(|key| key.strip_prefix(&*quorum.prefix).map(LockKey::from))
+        .filter_map(|key| key.strip_prefix(&*quorum.context.prefix).map(LockKey::from))
         .collect();
 
     // The scans reach a key at different times on different nodes, so read its state now, from all nodes at once.
@@ -135,10 +135,10 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
             }
             let mut lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
             lock.run_requested = reruns.get(key).map(|request| request.age);
-            if let Some(stored) = receipts.get(&*key.prefixed(&quorum.prefix)) {
+            if let Some(stored) = receipts.get(&*key.prefixed(&quorum.context.prefix)) {
                 lock.merge_receipt(stored);
             }
-            if let Some(indexes) = on_nodes.permits.get(&*key.prefixed(&quorum.prefix)) {
+            if let Some(indexes) = on_nodes.permits.get(&*key.prefixed(&quorum.context.prefix)) {
                 permits::add(quorum, &mut lock, indexes.iter().copied(), &mut errors).await;
             }
             if has_own_row(&lock) || !lock.permits.is_empty() || lock.permits_error.is_some() {
@@ -164,7 +164,7 @@ async fn states(
     key: &LockKey,
     errors: &[Option<NodeError>],
 ) -> Vec<Result<KeyState, NodeError>> {
-    let prefixed_key = key.prefixed(&quorum.prefix);
+    let prefixed_key = key.prefixed(&quorum.context.prefix);
     let deadline = quorum.long_deadline();
     let pending = quorum.ask_all(deadline, |node, position| match &errors[position] {
         Some(error) => Box::pin(std::future::ready(Err(error.clone()))),

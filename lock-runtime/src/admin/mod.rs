@@ -55,7 +55,7 @@ pub(crate) async fn inspect_all(
     let task_quorum = Arc::clone(quorum);
     let job = key.clone();
     let request = async move { task_quorum.reruns(&job).await.ok()?.remove(&job) };
-    let request = quorum.runtime.run_to_end(request);
+    let request = quorum.context.runtime.run_to_end(request);
     let (lock, request) = join(inspect_with_permits(quorum, key), request).await;
     let mut lock = lock?;
     lock.run_requested = request.flatten().map(|request| request.age);
@@ -76,7 +76,7 @@ async fn inspect_with_permits(quorum: &Arc<Quorum>, key: LockKey) -> Result<Insp
         .await;
         with_permits
     };
-    let with_permits = quorum.runtime.run_to_end(work).await;
+    let with_permits = quorum.context.runtime.run_to_end(work).await;
     Ok(with_permits.unwrap_or_else(|| {
         lock.permits_error = Some(STOPPED.into());
         lock
@@ -132,7 +132,7 @@ pub(crate) async fn clear(
 ) -> Result<(), LockError> {
     check_key(quorum, &key)?;
     // The task needs a fencing token, and can only extrapolate from the last reading of a user's clock.
-    quorum.wall_clock.now();
+    quorum.context.wall_clock.now();
     let task_quorum = Arc::clone(quorum);
     let cleared = key.clone();
     let work = async move {
@@ -161,7 +161,7 @@ pub(crate) async fn clear(
         }
         result
     };
-    let result = quorum.runtime.run_to_end(work).await;
+    let result = quorum.context.runtime.run_to_end(work).await;
     let stopped = || Err(LockError::no_quorum(&key, STOPPED, Vec::new()));
     result.unwrap_or_else(stopped)
 }
@@ -179,7 +179,12 @@ async fn responses_by_node<T: Send + 'static>(
     quorum: &Arc<Quorum>,
     work: impl Future<Output = Vec<Result<T, NodeError>>> + Send + 'static,
 ) -> Vec<(Arc<str>, Result<T, NodeError>)> {
-    let responses = quorum.runtime.run_to_end(work).await.unwrap_or_default();
+    let responses = quorum
+        .context
+        .runtime
+        .run_to_end(work)
+        .await
+        .unwrap_or_default();
     let stopped = || Err(NodeError::unusable(STOPPED));
     let responses = responses.into_iter().chain(std::iter::repeat_with(stopped));
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));

@@ -25,7 +25,7 @@ pub(super) async fn add(
     failed: &mut [Option<NodeError>],
 ) {
     let indexes: Vec<_> = indexes.collect();
-    let keys = PermitKeys::of(lock.key.prefixed(&quorum.prefix));
+    let keys = PermitKeys::of(lock.key.prefixed(&quorum.context.prefix));
     let keys: Arc<[_]> = indexes.iter().map(|index| keys.key(*index)).collect();
     let deadline = quorum.long_deadline();
     let surveys = quorum.ask_all(deadline, |node, position| {

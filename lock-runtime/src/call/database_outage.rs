@@ -12,12 +12,12 @@ use futures_util::future::{Either, select};
 use super::outcome::{NotRun, Outcome};
 use super::report::Wait;
 use super::{Guard, LeaseShare, start};
+use crate::context::Origin;
 use crate::database::health::{PoolId, SLOW_FAILURE};
 use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::{LockOptions, Storage};
-use crate::quorum::Origin;
 
 /// Reports to the manager whether a call's pool responds. Dropping it during a request counts as a failure, because
 /// clients often time out before the pool does.
@@ -67,12 +67,12 @@ impl PoolMonitor {
         let quorum = &self.manager.quorum;
         let key = options.first_key();
         let _reserved = quorum.reserve_capacity(&options.keys)?;
-        let began = quorum.runtime.now();
+        let began = quorum.context.runtime.now();
         loop {
-            let requested = quorum.runtime.now();
-            let shutdown = pin!(quorum.lifecycle.wait_until_closed(options.origin));
-            let left = retry_for.saturating_sub(quorum.runtime.since(began));
-            let mut limits = Limits::of(quorum, options);
+            let requested = quorum.context.runtime.now();
+            let shutdown = pin!(quorum.context.lifecycle.wait_until_closed(options.origin));
+            let left = retry_for.saturating_sub(quorum.context.runtime.since(began));
+            let mut limits = Limits::of(&quorum.context, options);
             limits.max_wait = limits.max_wait.min(left.saturating_add(options.ttl));
             let probe = pin!(outcome.probe(limits, &key));
             let Either::Right((probed, _)) = select(shutdown, probe).await else {
@@ -82,15 +82,15 @@ impl PoolMonitor {
                 self.manager.pools.record_response(self.pool);
                 return probed;
             }
-            let has_timed_out = quorum.runtime.since(requested) >= SLOW_FAILURE;
-            if !has_timed_out || quorum.runtime.since(began) >= retry_for {
+            let has_timed_out = quorum.context.runtime.since(requested) >= SLOW_FAILURE;
+            if !has_timed_out || quorum.context.runtime.since(began) >= retry_for {
                 return probed;
             }
         }
     }
 
     pub(super) fn start_request(&mut self) {
-        let now = self.manager.quorum.runtime.now();
+        let now = self.manager.context.runtime.now();
         self.manager.pools.record_request(self.pool, now);
         self.requested_at = Some(now);
     }
@@ -120,7 +120,7 @@ impl PoolMonitor {
 
     fn record_failure(&mut self) {
         if let Some(began) = self.requested_at.take() {
-            let elapsed = self.manager.quorum.runtime.since(began);
+            let elapsed = self.manager.context.runtime.since(began);
             self.manager.pools.record_failure(self.pool, began, elapsed);
         }
     }
@@ -145,10 +145,10 @@ impl Guard {
     ) -> Result<(), NotRun> {
         monitor.counts_cancellation = false;
         let quorum = &monitor.manager.quorum;
-        let began = wait.began.unwrap_or_else(|| quorum.runtime.now());
+        let began = wait.began.unwrap_or_else(|| quorum.context.runtime.now());
         let mut retry = self.request.clone();
         let whole_wait = retry.options.wait;
-        let wait_left = || Some(whole_wait?.saturating_sub(quorum.runtime.since(began)));
+        let wait_left = || Some(whole_wait?.saturating_sub(quorum.context.runtime.since(began)));
         // The database can fail again while the call waits for its lock.
         while monitor.needs_probe(&retry.options) {
             let options = self.lease().inner().options.clone();
@@ -167,7 +167,7 @@ impl Guard {
             let lease = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
             self.lease = Some(lease.map_err(|error| match NotRun::new(error, &options) {
                 NotRun::Error(error) => {
-                    NotRun::Error(error.with_elapsed(quorum.runtime.since(began)))
+                    NotRun::Error(error.with_elapsed(quorum.context.runtime.since(began)))
                 }
                 stored @ NotRun::Stored(_) => stored,
             })?);

@@ -48,7 +48,7 @@ impl Guard {
 /// Whether a shutdown's grace period has ended without stopping the body, as after its point of no return, or with
 /// `on_lost = continue`.
 fn was_spared_by_shutdown(lease: &LeaseInner) -> bool {
-    lease.quorum.lifecycle.is_stopped() && lease.stop_reason(lease).is_none()
+    lease.context().lifecycle.is_stopped() && lease.stop_reason(lease).is_none()
 }
 
 fn log_end_after_shutdown(lease: &LeaseInner) {
@@ -75,7 +75,7 @@ fn is_unexpected(lease: &LeaseInner) -> bool {
     };
     let is_explained = |lease: &LeaseInner| {
         lease.left().is_err()
-            || lease.quorum.lifecycle.is_stopped()
+            || lease.context().lifecycle.is_stopped()
             || lease.options.role == Role::Leader && lease.is_shutting_down()
             || lease.run.lost_its_repeat.load(Ordering::Acquire)
     };
@@ -96,12 +96,12 @@ fn has_running_runtime() -> bool {
 /// Throttles a line. If it is suppressed, makes sure that the number of such lines follows.
 fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
     let left_out = DROPPED_CALLER_LINES.may_log(lease.options.name, event);
-    if left_out.is_none() && lease.quorum.log_timer.start() {
+    if left_out.is_none() && lease.context().log_timer.start() {
         let quorum = Arc::downgrade(&lease.quorum);
-        lease.quorum.runtime.spawn(async move {
+        lease.context().runtime.spawn(async move {
             sleep(REPEAT_INTERVAL).await;
             if let Some(quorum) = quorum.upgrade() {
-                quorum.log_timer.end();
+                quorum.context.log_timer.end();
             }
             report(log_suppressed_bodies);
         });
@@ -110,14 +110,14 @@ fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
 }
 
 fn count_cancellation(lease: &LeaseInner) {
-    lease.quorum.counters.cancelled.add();
+    lease.context().counters.cancelled.add();
     lease.metrics.cancelled(Cancellation::Stopped);
 }
 
 /// Reports a body or commit whose task was dropped by its runtime.
 pub(super) fn report_runtime_end(lease: &LeaseInner) {
     // A shutdown has already reported the work that it has cut off.
-    let has_shut_down = lease.quorum.lifecycle.is_stopped();
+    let has_shut_down = lease.context().lifecycle.is_stopped();
     if has_shut_down && !was_spared_by_shutdown(lease) {
         return;
     }
@@ -134,7 +134,7 @@ pub(super) fn report_runtime_end(lease: &LeaseInner) {
             }
         }
     }
-    lease.quorum.counters.failed_without_caller.add();
+    lease.context().counters.failed_without_caller.add();
     let name = lease.options.name;
     if !has_shut_down && let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
         log_or_print!(
@@ -152,7 +152,7 @@ pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, err
     if ended == Cancellation::Finished {
         return;
     }
-    lease.quorum.counters.failed_without_caller.add();
+    lease.context().counters.failed_without_caller.add();
     let name = lease.options.name;
     let has_timed_out = lease.run.ended.get().map(|end| end.body) == Some(BodyEnd::Cancelled);
     let outcome = if has_timed_out {

@@ -201,7 +201,7 @@ impl Guard {
                 pending::<()>().await;
             }
             let timer = pin!(async { tokio::time::sleep(LIMIT).await });
-            lease.quorum.runtime.run(timer).await;
+            lease.context().runtime.run(timer).await;
             lease.end_run(BodyEnd::Cancelled);
         };
         let limited = async move {

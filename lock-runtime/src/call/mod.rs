@@ -15,6 +15,7 @@ mod dropped;
 #[cfg(feature = "macros")]
 pub(crate) mod handler;
 pub(crate) mod outcome;
+mod replay_log;
 pub(crate) mod report;
 mod shared_keys;
 mod start;

@@ -18,7 +18,7 @@ pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Res
         return Ok(());
     }
     let name = options.name;
-    let prefix = &manager.quorum.prefix;
+    let prefix = &manager.context.prefix;
     let mut all = options.keys.iter();
     let Some(key) = all.find(|key| is_alias(key.as_str(), prefix)) else {
         return Ok(());

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use super::report::{Wait, log_acquisition, report_unreturned};
-use super::shared_keys;
+use super::{replay_log, shared_keys};
+use crate::context::Origin;
+use crate::context::TestMode;
 use crate::error::LockError;
 use crate::jobs;
 use crate::jobs::repeat::feedback::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::{LockOptions, Role, Storage};
-use crate::quorum::{NotAcquired, Origin, Schedule};
+use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{self, AcquisitionOutcome};
 
 const NEEDS_REDIS: &str = "this function needs Redis to exclude other replicas, but the lock node is `none`; list your Redis \
@@ -55,16 +57,14 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
                 break 'call Err(error.into());
             }
         };
-        if let Some(notes) = &manager.notes {
-            notes.begin(&request.options);
-        }
+        replay_log::begin(&manager, &request.options);
         let metrics = manager.meters.of(request.options.name);
         wait.counted.get_or_insert_with(|| metrics.call());
         let attempts = &mut wait.attempts;
         if request.options.storage != Storage::Nodes {
             metrics.init_transaction_counters();
             wait.began
-                .get_or_insert_with(|| manager.quorum.runtime.now());
+                .get_or_insert_with(|| manager.context.runtime.now());
         }
         if request.options.redis_is_optional() && !request.options.redis_is_unused() {
             metrics.init_without_redis_counter();
@@ -103,23 +103,23 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
 
 /// Applies the defaults to `options`, and validates the call without contacting a node.
 fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions, LockError> {
-    let quorum = &manager.quorum;
-    if quorum.runtime.was_forked() {
+    let (context, quorum) = (&manager.context, &manager.quorum);
+    if context.runtime.was_forked() {
         return Err(LockError::no_manager(
             "this process was forked after its lock manager was built; build the manager after the fork",
         ));
     }
     options.choose_ttl(manager.max_ttl, |it| {
-        it.start_window_length(&quorum.wall_clock)
+        it.start_window_length(&context.wall_clock)
     });
     let mut options = options.checked(manager.max_ttl)?;
-    if quorum.risks.has_no_redis && !options.locks_rows() {
+    if context.risks.has_no_redis && !options.locks_rows() {
         return Err(LockError::NotConfigured {
             reason: NEEDS_REDIS.into(),
         });
     }
     // Make the job due only after validation, so that tests get the same defaults and errors as production.
-    if manager.all_jobs_are_due {
+    if let Some(TestMode::AllJobsDue | TestMode::Replay(_)) = context.test_mode {
         options.make_always_due();
     }
     if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {

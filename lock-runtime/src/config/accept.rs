@@ -64,16 +64,13 @@ impl LockManagerBuilder {
         &self,
         nodes: &[ParsedNode],
         has_no_redis: bool,
+        is_for_tests: bool,
     ) -> Result<RiskSettings, ConfigError> {
-        let is_in_memory = |node: &ParsedNode| matches!(node, ParsedNode::Memory(_));
-        let is_for_tests =
-            self.nodes_from_env == 0 && !has_no_redis && nodes.iter().all(is_in_memory);
         let settings = RiskSettings {
             accepted: self.read_accepted()?,
             lacks_prefix: self.prefix.is_empty() && !self.allows_empty_prefix && !is_for_tests,
             lacks_replicas: nodes.iter().any(lacks_replicas),
             has_no_redis,
-            is_for_tests,
         };
 
         if settings.lacks_prefix

@@ -26,7 +26,7 @@ pub(crate) async fn claim<D: Database>(
     isolation: Option<Isolation>,
     lease: &LeaseInner,
 ) -> Result<Claimed<D::Session>, LockError> {
-    let mut limits = Limits::of(&lease.quorum, &lease.options);
+    let mut limits = Limits::of(lease.context(), &lease.options);
     // Do not report `Busy` under an enclosing lock. The locked row may belong to that lock, and then its holder is not
     // doing this call's work.
     limits

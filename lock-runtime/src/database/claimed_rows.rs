@@ -51,8 +51,8 @@ impl Rows {
                 .exclusive_chain()
                 .flat_map(LeaseInner::prefixed_keys)
                 .collect(),
-            own_key: lease.options.first_key().prefixed(&lease.quorum.prefix),
-            owner: lease.quorum.new_owner().map_err(failed)?,
+            own_key: lease.options.first_key().prefixed(&lease.context().prefix),
+            owner: lease.context().new_owner().map_err(failed)?,
             record_ttl: receipt::ttl(&lease.options),
             table: Vec::new(),
         })

@@ -28,7 +28,7 @@ pub(super) fn check_ticks(
         return done;
     };
     let time = |millis| after(UNIX_EPOCH, Duration::from_millis(millis));
-    let max_ahead = MAX_AHEAD.saturating_add(lease.quorum.wall_clock.advanced_by_test());
+    let max_ahead = MAX_AHEAD.saturating_add(lease.context().wall_clock.advanced_by_test());
     let too_far = |tick| Some(span(time(now), tick)).filter(|ahead| *ahead > max_ahead);
     let reason = if let Some(ahead) = too_far(due) {
         format!(

@@ -9,8 +9,8 @@ use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
 use super::{DatabaseError, Session};
+use crate::context::Context;
 use crate::options::LockOptions;
-use crate::quorum::Quorum;
 use crate::util::random::random;
 
 const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A call's database timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
-    pub(crate) quorum: &'a Arc<Quorum>,
+    pub(crate) context: &'a Arc<Context>,
     pub(crate) ttl: Duration,
     /// How long to wait for a connection or a row lock.
     pub(crate) max_wait: Duration,
@@ -28,10 +28,10 @@ pub struct Limits<'a> {
 }
 
 impl<'a> Limits<'a> {
-    pub(crate) fn of(quorum: &'a Arc<Quorum>, options: &LockOptions) -> Self {
+    pub(crate) fn of(context: &'a Arc<Context>, options: &LockOptions) -> Self {
         let wait = options.wait.unwrap_or(Duration::MAX);
         Self {
-            quorum,
+            context,
             ttl: options.ttl,
             max_wait: options.database_timeout(),
             busy_after: options.locks_rows().then_some(wait),
@@ -50,7 +50,7 @@ impl<'a> Limits<'a> {
         step: impl Future<Output = T>,
     ) -> Result<T, Duration> {
         let limit = self.step_timeout();
-        within(self.quorum, limit, step).await.ok_or(limit)
+        within(self.context, limit, step).await.ok_or(limit)
     }
 }
 
@@ -125,11 +125,11 @@ pub(super) async fn wait_with_requeue<T, F: Future<Output = Option<T>>>(
 
 /// Runs `work` with a timeout. Returns `None` if `time` elapses first.
 pub(super) async fn within<T>(
-    quorum: &Quorum,
+    context: &Context,
     time: Duration,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    match select(pin!(work), pin!(sleep_for(quorum, time))).await {
+    match select(pin!(work), pin!(sleep_for(context, time))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
     }
@@ -144,7 +144,7 @@ pub(super) async fn within_and_was_idle<T>(
     time: Duration,
     work: impl Future<Output = T>,
 ) -> (Option<T>, bool) {
-    let runtime = &limits.quorum.runtime;
+    let runtime = &limits.context.runtime;
     let period = limits.ttl.max(Duration::from_secs(1));
     let began = runtime.now();
     let mut work = pin!(work);
@@ -152,7 +152,7 @@ pub(super) async fn within_and_was_idle<T>(
     loop {
         let polled = runtime.now();
         let left = time.saturating_sub(runtime.since(began));
-        let output = within(limits.quorum, left.min(period / 2), &mut work).await;
+        let output = within(limits.context, left.min(period / 2), &mut work).await;
         was_idle |= runtime.since(polled) >= period;
         if output.is_some() || runtime.since(began) >= time {
             return (output, was_idle);
@@ -162,9 +162,9 @@ pub(super) async fn within_and_was_idle<T>(
 
 /// Sleeps on the manager's timer, or forever if no timer is available. Only the sleep enters the manager's runtime,
 /// because a database driver needs its caller's runtime.
-pub(super) async fn sleep_for(quorum: &Quorum, time: Duration) {
+pub(super) async fn sleep_for(context: &Context, time: Duration) {
     let timer = pin!(async { sleep(time).await });
-    if quorum.runtime.run(timer).await.is_none() {
+    if context.runtime.run(timer).await.is_none() {
         pending::<()>().await;
     }
 }

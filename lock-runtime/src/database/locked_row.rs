@@ -34,7 +34,7 @@ pub(crate) async fn lock<'a, D: Database>(
     key: LockKey,
     sweep_name: Option<&'static str>,
 ) -> Result<Row<'a, D::Session>, LockError> {
-    let prefixed = key.prefixed(&limits.quorum.prefix);
+    let prefixed = key.prefixed(&limits.context.prefix);
     let query = Query {
         sweep_name,
         idle_timeout: Some(limits.ttl),
@@ -73,7 +73,7 @@ impl<S: Session> Row<'_, S> {
     pub(crate) async fn replace(mut self, text: &[u8], left: Duration) -> Result<(), LockError> {
         let expiry = (!left.is_zero()).then(|| u128::from(self.now) + left.as_millis());
         let expiry = expiry.unwrap_or(0).to_string();
-        let key = self.key.prefixed(&self.limits.quorum.prefix);
+        let key = self.key.prefixed(&self.limits.context.prefix);
         let sql = self.session.dialect().receipts().write.as_str();
         let parameters = [text, expiry.as_bytes(), key.as_bytes()];
         let written = self
@@ -123,7 +123,7 @@ pub(crate) async fn read(
     limits: Limits<'_>,
     key: &LockKey,
 ) -> Result<Option<Stored>, LockError> {
-    let prefixed = key.prefixed(&limits.quorum.prefix);
+    let prefixed = key.prefixed(&limits.context.prefix);
     let parameters = [prefixed.as_bytes()];
     let query = Query::reading(|receipts| &receipts.read, &parameters);
     Ok(Stored::parse(&open(database, limits, key, &query).await?.1))
@@ -143,7 +143,7 @@ pub(crate) async fn list(
         Some((hex::decode(key).ok()?, stored))
     };
     let pattern = LockKey::from(format!("{start}*"));
-    let start = [&limits.quorum.prefix, start].concat().into_bytes();
+    let start = [&limits.context.prefix, start].concat().into_bytes();
     let mut first = start.clone();
     let mut found = BTreeMap::new();
     while found.len() < min_entries && first.starts_with(&start) {

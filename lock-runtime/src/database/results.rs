@@ -20,15 +20,17 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::late_writes::LateWrites;
 use super::limits::{Limits, sleep_for};
 use super::locked_row::{self, Row};
 use super::receipt::{self, Done, Mark, Receipt};
 use super::{Database, Dialect};
+use crate::context::Context;
 use crate::error::{LockError, Redacted};
 use crate::lease::{LeaseInner, MarkTable};
 use crate::node::Content;
 use crate::options::LockOptions;
-use crate::quorum::{Marks, Quorum};
+use crate::quorum::Marks;
 use crate::telemetry::{CALL_LINES, log_or_print};
 use crate::token::LockOwner;
 use crate::util::time::Backoff;
@@ -41,7 +43,8 @@ const BACKGROUND_RETRY_TIMEOUT: Duration = Duration::from_hours(1);
 /// One call's handle to the row that stores its result or in-doubt marker.
 pub(crate) struct ResultRow<D> {
     database: D,
-    quorum: Arc<Quorum>,
+    context: Arc<Context>,
+    late_writes: LateWrites,
     options: LockOptions,
     /// The owner token of this call's in-doubt marker, set before the marker is written.
     owner: OnceLock<LockOwner>,
@@ -60,10 +63,11 @@ enum RowState {
 }
 
 impl<D: Database + Send + 'static> ResultRow<D> {
-    pub(crate) fn new(database: D, lease: &LeaseInner) -> Self {
+    pub(crate) fn new(database: D, late_writes: LateWrites, lease: &LeaseInner) -> Self {
         Self {
             database,
-            quorum: Arc::clone(&lease.quorum),
+            context: Arc::clone(lease.context()),
+            late_writes,
             options: lease.options.clone(),
             owner: OnceLock::new(),
             mark_expiry: OnceLock::new(),
@@ -73,7 +77,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     }
 
     fn limits(&self) -> Limits<'_> {
-        Limits::of(&self.quorum, &self.options)
+        Limits::of(&self.context, &self.options)
     }
 
     async fn lock<'a>(
@@ -126,11 +130,11 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         let permit = self
             .mark_expiry
             .get()
-            .and_then(|_| self.quorum.capacity.reserve_late_write(text.len()));
+            .and_then(|_| self.late_writes.reserve(text.len()));
         let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
             return false;
         };
-        let shutdown_guard = ShutdownGuard::new(&self.quorum);
+        let shutdown_guard = ShutdownGuard::new(&self.context);
         runtime.spawn(async move {
             let write = |limits| self.write(limits, &text, true);
             let stored = self.retry(BACKGROUND_RETRY_TIMEOUT, write).await;
@@ -190,7 +194,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         step: impl Fn(Limits<'a>) -> F,
     ) -> Result<T, LockError> {
         let mut limits = self.limits();
-        let began = self.quorum.runtime.now();
+        let began = self.context.runtime.now();
         limits.max_wait = limits.step_timeout();
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         loop {
@@ -206,12 +210,12 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 Err(LockError::TransactionRefused { .. }) => time == BACKGROUND_RETRY_TIMEOUT,
                 _ => false,
             };
-            let has_timed_out = self.quorum.runtime.since(began) >= time;
-            if !is_transient || has_timed_out || self.quorum.lifecycle.is_stopped() {
+            let has_timed_out = self.context.runtime.since(began) >= time;
+            if !is_transient || has_timed_out || self.context.lifecycle.is_stopped() {
                 return ended;
             }
             drop(ended);
-            sleep_for(&self.quorum, backoff.next()).await;
+            sleep_for(&self.context, backoff.next()).await;
         }
     }
 
@@ -247,7 +251,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             RowState::Nothing => {
                 let no_owner =
                     |_| LockError::no_quorum(&key, "cannot create a random owner", Vec::new());
-                let owner = self.quorum.new_owner().map_err(no_owner)?;
+                let owner = self.context.new_owner().map_err(no_owner)?;
                 mark.owner = Some(self.owner.get_or_init(|| owner).clone());
                 mark.request_hash = self.options.request_hash().map(Box::from);
                 return self.write_mark(row, &mark).await;
@@ -288,13 +292,13 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         self.owner.get()?;
         let runtime = Handle::try_current().ok()?;
         let (sender, response) = oneshot::channel();
-        let shutdown_guard = ShutdownGuard::new(&self.quorum);
+        let shutdown_guard = ShutdownGuard::new(&self.context);
         runtime.spawn(async move {
             let delete = |limits| self.delete_own_mark(limits);
             let first = self.retry(self.limits().step_timeout(), delete).await;
             let has_failed = first.is_err();
             drop((sender.send(first), shutdown_guard));
-            if has_failed && let Some(_permit) = self.quorum.capacity.reserve_late_write(0) {
+            if has_failed && let Some(_permit) = self.late_writes.reserve(0) {
                 drop(self.retry(BACKGROUND_RETRY_TIMEOUT, delete).await);
             }
         });
@@ -357,12 +361,12 @@ impl<D: Database + Send + 'static> Drop for WithdrawOnDrop<D> {
 }
 
 /// A guard that counts as a held lock, so that a shutdown waits until it is dropped.
-struct ShutdownGuard(Arc<Quorum>);
+struct ShutdownGuard(Arc<Context>);
 
 impl ShutdownGuard {
-    fn new(quorum: &Arc<Quorum>) -> Self {
-        quorum.lifecycle.grants.enter();
-        Self(Arc::clone(quorum))
+    fn new(context: &Arc<Context>) -> Self {
+        context.lifecycle.grants.enter();
+        Self(Arc::clone(context))
     }
 }
 

@@ -73,9 +73,9 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
     statements: &O,
 ) -> Result<(D::Session, O::Found), LockError> {
     let Limits {
-        quorum, max_wait, ..
+        context, max_wait, ..
     } = limits;
-    let began = quorum.runtime.now();
+    let began = context.runtime.now();
     let failed = |error| to_lock_error(key.clone(), Step::Begin, &error);
     let max_backoff = limits.busy_after.map(|_| MAX_ROW_LOCK_BACKOFF);
     let mut backoff = Backoff::new(BACKOFF_RANGE.0, max_backoff.unwrap_or(BACKOFF_RANGE.1));
@@ -83,8 +83,8 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
     let wait = limits.busy_after.unwrap_or(max_wait);
     let mut only_checks_rows = false;
     loop {
-        let limit = max_wait.saturating_sub(quorum.runtime.since(began)) + RESPONSE_MARGIN;
-        let connect = |time| within(quorum, time, database.connect());
+        let limit = max_wait.saturating_sub(context.runtime.since(began)) + RESPONSE_MARGIN;
+        let connect = |time| within(context, time, database.connect());
         let counted = Arc::clone(&CONNECTION_WAITERS);
         let session =
             wait_with_requeue(limit, Arc::strong_count(&counted) > MANY_WAITERS, connect).await;
@@ -97,7 +97,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         });
         let mut session = session.map_err(failed)?;
 
-        let left = max_wait.saturating_sub(quorum.runtime.since(began));
+        let left = max_wait.saturating_sub(context.runtime.since(began));
         let limit = RESPONSE_MARGIN
             + match session.dialect() {
                 Dialect::Postgres => left.min(limits.step_timeout()),
@@ -107,7 +107,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         let row_wait = if only_checks_rows {
             RowWait::Minimal
         } else {
-            RowWait::UpTo(wait.saturating_sub(quorum.runtime.since(began)))
+            RowWait::UpTo(wait.saturating_sub(context.runtime.since(began)))
         };
         let attempt = statements.attempt(&mut session, &mut table, row_wait);
         let (output, was_idle) = within_and_was_idle(limits, limit, attempt).await;
@@ -138,7 +138,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
             session.discard();
         }
         drop(session);
-        let waited = quorum.runtime.since(began);
+        let waited = context.runtime.since(began);
         let attempt = Attempt {
             failure,
             table,
@@ -156,7 +156,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
             } => (table, only_checks_rows),
         };
         let left = max_wait.saturating_sub(waited);
-        sleep_for(quorum, backoff.next().min(left)).await;
+        sleep_for(context, backoff.next().min(left)).await;
     }
 }
 

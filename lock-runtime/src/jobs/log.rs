@@ -19,8 +19,8 @@ const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
-    if lease.run.started.set(lease.quorum.runtime.now()).is_ok() {
-        lease.quorum.lifecycle.unlogged_runs.enter();
+    if lease.run.started.set(lease.context().runtime.now()).is_ok() {
+        lease.context().lifecycle.unlogged_runs.enter();
     }
     if let Some(due) = due(lease) {
         lease.run.due.get_or_init(|| due);
@@ -47,7 +47,7 @@ impl<'a> EndLine<'a> {
 
 impl Drop for EndLine<'_> {
     fn drop(&mut self) {
-        self.0.quorum.lifecycle.unlogged_runs.leave();
+        self.0.context().lifecycle.unlogged_runs.leave();
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
 /// Whether another replica may still start the job for this run's due time.
 fn can_start_elsewhere(lease: &LeaseInner) -> bool {
     match lease.options.schedule {
-        Some(Schedule::Cron(window)) => window.is_open(lease.quorum.wall_clock.now()),
+        Some(Schedule::Cron(window)) => window.is_open(lease.context().wall_clock.now()),
         _ => true,
     }
 }
@@ -152,7 +152,7 @@ fn is_inner_job(lease: &LeaseInner) -> bool {
 }
 
 fn acquired_at(lease: &LeaseInner) -> SystemTime {
-    let now = lease.quorum.wall_clock.now();
+    let now = lease.context().wall_clock.now();
     now.checked_sub(lease.age()).unwrap_or(now)
 }
 
@@ -176,7 +176,7 @@ fn due_text(lease: &LeaseInner) -> String {
 
 fn reason(lease: &LeaseInner) -> &'static str {
     let on_time = match lease.options.schedule {
-        Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(&lease.quorum),
+        Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(lease.context()),
         _ => MAX_ON_TIME_DELAY,
     };
     let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > on_time);

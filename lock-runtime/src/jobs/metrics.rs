@@ -9,5 +9,5 @@ pub(super) fn note_success(manager: &ManagerInner, options: &LockOptions, last: 
     let metrics = manager.meters.of(options.name);
     metrics.succeeded(last.age);
     metrics
-        .overdue(|| options.overdue_after(last.age, last.due(), manager.quorum.wall_clock.now()));
+        .overdue(|| options.overdue_after(last.age, last.due(), manager.context.wall_clock.now()));
 }

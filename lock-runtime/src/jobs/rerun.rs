@@ -33,7 +33,7 @@ impl LockManager {
         let quorum = &self.inner.quorum;
         let lock = admin::inspect(quorum, key.into()).await?;
         let key = lock.key;
-        let now = quorum.wall_clock.now();
+        let now = quorum.context.wall_clock.now();
         match lock.last_run {
             Some(run) if run.due().is_none() => {
                 let reason = "only a job with `cron` has a due time to run; a job with `every` or `tick` runs at its next call";
@@ -50,7 +50,7 @@ impl LockManager {
             reruns.insert(key, Rerun { id, age });
         };
         let added = change(Arc::clone(&self.inner), key.clone(), add);
-        let added = quorum.runtime.run_to_end(added).await;
+        let added = quorum.context.runtime.run_to_end(added).await;
         added.unwrap_or_else(|| Err(LockError::shutting_down(&key)))
     }
 }
@@ -60,7 +60,7 @@ pub(super) fn remove(manager: &Arc<ManagerInner>, key: LockKey, id: u32) {
     let remove =
         move |reruns: &mut Reruns, key| reruns.retain(|it, rerun| (it, rerun.id) != (&key, id));
     let removed = change(Arc::clone(manager), key, remove);
-    manager.quorum.runtime.spawn(async { drop(removed.await) });
+    manager.context.runtime.spawn(async { drop(removed.await) });
 }
 
 /// Applies `change` to the rerun requests on the nodes, and updates the manager's cached copy.

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::context::Context;
 use crate::options::{LockOptions, Timetable};
-use crate::quorum::{CatchUpWindow, Quorum, Schedule};
+use crate::quorum::{CatchUpWindow, Schedule};
 use crate::util::wall_clock::{WallClock, after, span};
 
 /// The minimum time that an `every` job with a long period gets to succeed before it is reported as overdue. For an
@@ -18,8 +19,8 @@ impl CatchUpWindow {
     }
 
     /// Returns the longest random delay between the due time and the call of `repeat`. A manager for tests stays exact.
-    pub(crate) fn longest_delay(&self, quorum: &Quorum) -> Duration {
-        if quorum.risks.is_for_tests {
+    pub(crate) fn longest_delay(&self, context: &Context) -> Duration {
+        if context.test_mode.is_some() {
             return Duration::ZERO;
         }
         MAX_DELAY.min(span(self.due, self.closes) / 60)

@@ -13,13 +13,13 @@ use futures_util::future::{Either, select};
 use tokio::time::sleep;
 
 use crate::acquire::TAKEOVER_TIME;
+use crate::context::Origin;
 use crate::error::LockError;
 use crate::jobs::AsyncMethod;
 use crate::key::LockKey;
 use crate::lease::Lease;
 use crate::manager::{LockManager, LockRequest};
 use crate::options::Role;
-use crate::quorum::Origin;
 use crate::telemetry::{CallMetrics, log};
 use crate::util::time::Backoff;
 
@@ -183,7 +183,7 @@ impl Lead {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         let mut options = self.request.options.clone();
         options.choose_ttl(manager.max_ttl, |_| None);
-        while manager.quorum.lifecycle.is_open() {
+        while manager.context.lifecycle.is_open() {
             self.metrics().init_leader_series();
             let term = self
                 .request
@@ -232,7 +232,7 @@ impl Lead {
         let shutdown = self
             .locks
             .inner
-            .quorum
+            .context
             .lifecycle
             .wait_until_closed(Origin::New);
         match select(pin!(shutdown), pin!(task)).await {
@@ -247,7 +247,7 @@ impl Lead {
 
     /// Warns that the leader's task has ended, except during a shutdown, when that is expected.
     fn log_end(&self, outcome: &'static str) {
-        if self.locks.inner.quorum.lifecycle.is_open() {
+        if self.locks.inner.context.lifecycle.is_open() {
             log!(
                 warn,
                 name = self.request.options.name,

@@ -10,7 +10,7 @@ impl LeaseInner {
     /// How long the body of this job has been running.
     pub(crate) fn run_time(&self) -> Duration {
         let started = self.run.started.get();
-        started.map_or(Duration::ZERO, |at| self.quorum.runtime.since(*at))
+        started.map_or(Duration::ZERO, |at| self.context().runtime.since(*at))
     }
 
     /// Logs a warning if a job without `max_hold` is still running when its next run is due. The renewer calls this
@@ -25,7 +25,7 @@ impl LeaseInner {
             _ => return,
         };
         let name = self.options.name;
-        let wall_clock = self.quorum.wall_clock.clone();
+        let wall_clock = self.context().wall_clock.clone();
         report(move || {
             // Read the clock here, because the renewing thread only gets an estimate of a user's clock.
             let is_overdue = next_due.is_none_or(|due| wall_clock.now() > due);

@@ -38,7 +38,7 @@ impl FreshResult {
         let quorum = Arc::clone(&grant.quorum);
         let marks = grant.marks().filter(|_| lease.has_requested_mark());
         let mut storing = grant.store(Arc::clone(&self.content), options.result_ttl(), is_held);
-        Arc::clone(&quorum).runtime.spawn(async move {
+        Arc::clone(&quorum.context).runtime.spawn(async move {
             let (outcome, result) = match storing.outcome().await {
                 Proposed::Chosen(chosen) if chosen.content != self.content => {
                     (ResultOutcome::Superseded, chosen)
@@ -48,7 +48,7 @@ impl FreshResult {
                 }
                 Proposed::Chosen(own) => (ResultOutcome::Fresh, own),
                 Proposed::Unconfirmed(own) => {
-                    quorum.counters.results_unconfirmed.add();
+                    quorum.context.counters.results_unconfirmed.add();
                     (ResultOutcome::Unconfirmed, own)
                 }
             };

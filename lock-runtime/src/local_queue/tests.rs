@@ -9,11 +9,12 @@ use futures_util::FutureExt;
 use tokio::time::advance;
 
 use super::{HandoverNeeds, LocalQueue, NextTurn, QueuePosition, Turn, Until};
+use crate::context::Origin;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Lookup, ResultLookup, StoredResult, StoredValue};
 use crate::quorum::expiry::Expiry;
-use crate::quorum::{Grant, NotAcquired, Origin, Tenure};
+use crate::quorum::{Grant, NotAcquired, Tenure};
 use crate::telemetry::{CallLosses, Meters};
 use crate::util::time;
 

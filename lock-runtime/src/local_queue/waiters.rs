@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 
 use super::{HandoverNeeds, NextTurn};
+use crate::context::Origin;
 use crate::node::Lookup;
-use crate::quorum::{NotAcquired, Origin};
+use crate::quorum::NotAcquired;
 
 #[derive(Debug)]
 pub(super) struct Waiter {

@@ -43,7 +43,7 @@ impl KnownReruns {
     /// Replaces the cached requests. A request that is already known keeps its original timestamp, so that its job's
     /// window does not move.
     pub(crate) fn update(&self, quorum: &Quorum, reruns: Reruns) {
-        let now = quorum.wall_clock.now();
+        let now = quorum.context.wall_clock.now();
         self.requests.send_if_modified(|known| {
             let requests = reruns.into_iter().map(|(key, rerun)| {
                 let id = rerun.id;
@@ -64,7 +64,7 @@ impl KnownReruns {
         seen: Option<u32>,
     ) {
         let is_new = || self.of(key).is_some_and(|request| Some(request.id) != seen);
-        if quorum.runtime.follows_caller {
+        if quorum.context.runtime.follows_caller {
             let mut changes = RERUNS_CHANGED.subscribe();
             self.refresh(quorum, key).await;
             while !is_new() && changes.changed().await.is_ok() {
@@ -89,18 +89,19 @@ impl KnownReruns {
     /// Starts a background refresh if one is due, and returns the time until the next one.
     fn refresh_if_due(self: &Arc<Self>, quorum: &Arc<Quorum>, key: &LockKey) -> Duration {
         let mut last = self.last_refresh.locked();
-        let since = last.map_or(REFRESH_INTERVAL, |last| quorum.runtime.since(last));
+        let since = last.map_or(REFRESH_INTERVAL, |last| quorum.context.runtime.since(last));
         if since < REFRESH_INTERVAL {
             return REFRESH_INTERVAL.saturating_sub(since);
         }
-        *last = Some(quorum.runtime.now());
+        *last = Some(quorum.context.runtime.now());
         drop(last);
         // The task timestamps new requests, but can only extrapolate from the last reading of a user's clock.
-        quorum.wall_clock.now();
+        quorum.context.wall_clock.now();
         let known = Arc::clone(self);
         let task_quorum = Arc::clone(quorum);
         let key = key.clone();
         quorum
+            .context
             .runtime
             .spawn(async move { known.refresh(&task_quorum, &key).await });
         REFRESH_INTERVAL

@@ -26,7 +26,7 @@ use crate::error::Vote;
 use crate::util::time;
 
 pub(crate) use crate::telemetry::Failure;
-pub(crate) use crate::token::{LockOwner, Token, Tokens};
+pub(crate) use crate::token::{LockOwner, Token};
 pub(crate) use health::{Health, LATENCY_NOISE};
 pub(crate) use lag::{Lag, ShardId};
 pub(crate) use memory::MemoryNode;
@@ -394,7 +394,10 @@ pub(crate) mod testing {
     const TIMEOUT: Duration = Duration::from_secs(5);
 
     pub(crate) fn owner(key: &str) -> Arc<Ownership> {
-        Ownership::new(key.into(), Tokens::default().fresh(None).expect("random"))
+        Ownership::new(
+            key.into(),
+            crate::token::Tokens::default().fresh(None).expect("random"),
+        )
     }
 
     pub(crate) fn acquire(owner: &Arc<Ownership>, ttl: Duration) -> Arc<NodeCommand> {

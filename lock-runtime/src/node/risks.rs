@@ -122,7 +122,6 @@ impl Risks {
 
 /// What a check needs to tell whether a service with the same settings would start.
 #[derive(Clone, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct RiskSettings {
     pub(crate) accepted: Risks,
     /// Whether the prefix is empty, although the code has not chosen that.
@@ -131,6 +130,4 @@ pub(crate) struct RiskSettings {
     pub(crate) lacks_replicas: bool,
     /// Whether the node is `none`, which stands for a service whose replicas share only their database.
     pub(crate) has_no_redis: bool,
-    /// Whether all nodes are [`memory`](crate::memory) nodes, and were added in code.
-    pub(crate) is_for_tests: bool,
 }

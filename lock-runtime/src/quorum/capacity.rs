@@ -1,11 +1,8 @@
 //! The limits of one manager, which rejects new calls to protect the locks that it already holds. The limits of the
 //! servers are handled in [`admission`](super::admission).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Quorum;
 use crate::error::LockError;
@@ -22,43 +19,14 @@ pub(crate) fn max_in_flight(node_timeout: Duration) -> usize {
     requests.unwrap_or(usize::MAX).clamp(128, 2_048)
 }
 
-/// The maximum total size of the database writes that are retried in the background.
-const MAX_LATE_WRITE_BYTES: usize = 16 << 20;
-
-/// The minimum size counted for a background write, which limits their number to 4,096.
-const MIN_BYTES_PER_WRITE: usize = 4 << 10;
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Capacity {
     /// The number of locks that calls are waiting for.
     awaited: AtomicUsize,
     renewals_are_late: AtomicBool,
-    late_writes: Arc<Semaphore>,
-}
-
-impl Default for Capacity {
-    fn default() -> Self {
-        Self {
-            awaited: AtomicUsize::new(0),
-            renewals_are_late: AtomicBool::new(false),
-            late_writes: Arc::new(Semaphore::new(MAX_LATE_WRITE_BYTES)),
-        }
-    }
 }
 
 impl Capacity {
-    /// Reserves capacity for a database write that is retried in the background. Returns `None` if there is not enough.
-    #[cfg_attr(
-        not(feature = "remember"),
-        allow(dead_code, reason = "it is for results")
-    )]
-    pub(crate) fn reserve_late_write(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let bytes = bytes.max(MIN_BYTES_PER_WRITE).try_into().ok()?;
-        Arc::clone(&self.late_writes)
-            .try_acquire_many_owned(bytes)
-            .ok()
-    }
-
     pub(crate) fn set_renewals_are_late(&self, are_late: bool) {
         self.renewals_are_late.store(are_late, Ordering::Relaxed);
     }
@@ -100,7 +68,7 @@ impl Quorum {
         let awaited = capacity.awaited.fetch_add(locks, Ordering::Relaxed) + locks;
         let reserved = ReservedCapacity { capacity, locks };
         match keys.first() {
-            Some(key) if awaited + self.lifecycle.grants.count() > MAX_LOCKS => {
+            Some(key) if awaited + self.context.lifecycle.grants.count() > MAX_LOCKS => {
                 let reason = format!(
                     "it holds or waits for at most {MAX_LOCKS} locks; start fewer calls at a time"
                 );

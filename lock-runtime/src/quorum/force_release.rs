@@ -27,7 +27,7 @@ pub(crate) struct Taken {
 impl Quorum {
     pub(crate) async fn inspect(&self, key: &LockKey) -> Vec<Result<KeyState, NodeError>> {
         self.startup.finished().await;
-        let wire_key = key.prefixed(&self.prefix);
+        let wire_key = key.prefixed(&self.context.prefix);
         let deadline = self.long_deadline();
         self.ask_all(deadline, |node, _| {
             node.inspect(Arc::clone(&wire_key), deadline)
@@ -46,7 +46,7 @@ impl Quorum {
         max_ttl: Duration,
     ) -> Vec<Result<Taken, NodeError>> {
         self.startup.finished().await;
-        let wire_key = PermitKeys::of(key.prefixed(&self.prefix)).key(index);
+        let wire_key = PermitKeys::of(key.prefixed(&self.context.prefix)).key(index);
         let request = |keep, refused| {
             Arc::new(ForceReleaseRequest {
                 key: Arc::clone(&wire_key),

@@ -3,7 +3,7 @@
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::Origin;
+use crate::context::Origin;
 
 /// The maximum total size of the large results and semaphore surveys being read, per node and [`Origin`]. A 1 MB/s link
 /// transfers this much in about the default `node_timeout`. A larger result takes the whole budget.

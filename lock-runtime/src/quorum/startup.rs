@@ -54,7 +54,7 @@ impl Quorum {
         }
         let (running, open) = watch::channel(());
         self.startup = Startup(Some(open));
-        self.runtime.spawn(async move {
+        self.context.runtime.spawn(async move {
             let deadline = Deadline::within(FIRST_CONNECTION_TIMEOUT);
             let mut servers: FuturesUnordered<_> = servers
                 .into_iter()

@@ -35,13 +35,13 @@ impl MissingVotes {
     }
 
     pub(super) fn add(&self, quorum: &Quorum, node: usize) {
-        if quorum.runtime.now() >= self.until {
+        if quorum.context.runtime.now() >= self.until {
             return;
         }
         let bit = 1 << node;
         let nodes = self.nodes.fetch_or(bit, Ordering::Relaxed) | bit;
         if nodes.count_ones() as usize >= quorum.majority() {
-            self.tenure.losses.report_vanished(&quorum.counters);
+            self.tenure.losses.report_vanished(&quorum.context.counters);
         }
     }
 }

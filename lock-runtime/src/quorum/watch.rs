@@ -27,7 +27,7 @@ impl Quorum {
         waiter: &WaiterId,
         preferred: Option<usize>,
     ) -> Option<Watched> {
-        let wire_key = key.prefixed(&self.prefix);
+        let wire_key = key.prefixed(&self.context.prefix);
         for index in preferred
             .into_iter()
             .chain(self.ranks_with_slow_last(&wire_key))
@@ -49,7 +49,7 @@ impl Quorum {
 
     /// Returns the highest-ranked node on which the majority's owner holds the lock. Slow nodes rank last.
     pub(crate) async fn node_of_holder(&self, key: &LockKey) -> Option<usize> {
-        let wire_key = key.prefixed(&self.prefix);
+        let wire_key = key.prefixed(&self.context.prefix);
         let deadline = self.deadline();
         let holders = self.ask_all(deadline, |node, _| {
             node.holder(Arc::clone(&wire_key), deadline)
@@ -69,7 +69,7 @@ impl Quorum {
         let vote = votes.iter().find(|vote| vote.vote == Vote::Busy)?;
         let node = self.nodes.iter().find(|node| *node.name() == vote.node)?;
         let deadline = self.deadline();
-        let holder = Arc::clone(node).holder(key.prefixed(&self.prefix), deadline);
+        let holder = Arc::clone(node).holder(key.prefixed(&self.context.prefix), deadline);
         deadline.limit(holder).await.ok()?
     }
 }

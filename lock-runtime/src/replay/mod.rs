@@ -11,13 +11,15 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 
+use crate::context::TestMode;
+use crate::context::replay_log::{Observed, ReplayLog};
 use crate::database::test_table::{self, Records};
 use crate::database::{Database, DatabaseError, table};
 use crate::error::panic_text;
 use crate::manager::LockManager;
-use crate::manager::notes::{Noted, Notes};
 use crate::util::mutex::Locked;
 use crate::util::opaque::opaque_future;
+use crate::util::wall_clock::WallClock;
 use file::Entries;
 
 /// Tests that `calls` still replay the results, and take the keys, that an earlier run has recorded in `file`.
@@ -55,15 +57,16 @@ async fn check<E: Debug>(
 ) -> Result<(), String> {
     let recorded = opaque_future(prepare(database, path)).await?;
 
-    let notes = Arc::new(Notes::default());
-    let calls = LockManager::all_due(Some(Arc::clone(&notes))).scope(calls);
-    // A failed assertion on a response would hide the notes, which explain it.
+    let log = Arc::new(ReplayLog::default());
+    let mode = TestMode::Replay(Arc::clone(&log));
+    let calls = LockManager::for_tests(&WallClock::starting_now(), mode).scope(calls);
+    // A failed assertion on a response would hide the log, which explains it.
     let failure = match AssertUnwindSafe(calls).catch_unwind().await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(format!("The calls returned an error: {error:?}")),
         Err(panic) => Some(format!("The calls {}", panic_text(&*panic))),
     };
-    let seen = mem::take(&mut *notes.0.locked());
+    let seen = mem::take(&mut *log.locked());
     let records = opaque_future(test_table::list(database)).await;
     let records = records.map_err(|error| table_error(&error))?;
 
@@ -116,7 +119,7 @@ fn table_error(error: &DatabaseError) -> String {
 }
 
 /// Adds the new entries and lock keys, and changes nothing else.
-fn extended(mut entries: Entries, seen: Noted, records: &Records) -> Entries {
+fn extended(mut entries: Entries, seen: Observed, records: &Records) -> Entries {
     for (key, call) in seen.calls {
         let record = records.get(&key).filter(|_| !call.is_job).cloned();
         let entry = entries.entry(key).or_default();

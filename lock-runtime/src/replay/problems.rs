@@ -1,9 +1,9 @@
 //! Compares the calls of a replay test with its file and the table, and explains each difference.
 
 use super::file::{Entries, Entry, RESULT};
+use crate::context::replay_log::{CallsOfKey, Observed, Problem};
 use crate::database::test_table::Records;
 use crate::error::LockError;
-use crate::manager::notes::{Call, Noted, Problem};
 use crate::util::fmt::Escaped;
 
 const IF_DELIBERATE: &str = "If the change is deliberate, follow docs/operations/rollouts.md";
@@ -14,9 +14,9 @@ fn listed<'a>(keys: impl Iterator<Item = &'a String>) -> Option<String> {
 }
 
 /// Returns what is wrong with the calls that were made.
-pub(super) fn of_calls(recorded: &Entries, noted: &Noted, records: &Records) -> Vec<String> {
+pub(super) fn of_calls(recorded: &Entries, observed: &Observed, records: &Records) -> Vec<String> {
     let mut problems = Vec::new();
-    for (key, call) in &noted.calls {
+    for (key, call) in &observed.calls {
         let has_result = records.get(key).is_some_and(|it| it.starts_with(RESULT));
         let lost = recorded.get(key).and_then(|entry| lost_locks(entry, call));
         for problem in outcome(call, has_result).into_iter().chain(lost) {
@@ -29,8 +29,8 @@ pub(super) fn of_calls(recorded: &Entries, noted: &Noted, records: &Records) -> 
 
     let is_unseen = |key: &&String| {
         !recorded.contains_key(*key)
-            && !noted.calls.contains_key(*key)
-            && !noted.inner.contains(*key)
+            && !observed.calls.contains_key(*key)
+            && !observed.inner.contains(*key)
     };
     if let Some(unseen) = listed(records.keys().filter(is_unseen)) {
         problems.push(format!(
@@ -41,7 +41,7 @@ pub(super) fn of_calls(recorded: &Entries, noted: &Noted, records: &Records) -> 
     problems
 }
 
-fn outcome(call: &Call, has_result: bool) -> Option<String> {
+fn outcome(call: &CallsOfKey, has_result: bool) -> Option<String> {
     Some(match &call.problem {
         None if call.is_job || has_result => return None,
         None => "ended without a stored result, because it was stopped, its value cannot be stored, or it uses another \
@@ -65,7 +65,7 @@ fn outcome(call: &Call, has_result: bool) -> Option<String> {
     })
 }
 
-fn lost_locks(entry: &Entry, call: &Call) -> Option<String> {
+fn lost_locks(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     let lost = listed(entry.locks.difference(&call.locks))?;
     Some(format!(
         "no longer locks {lost}, so old and new replicas would not exclude each other. Restore that lock key. \
@@ -74,8 +74,8 @@ fn lost_locks(entry: &Entry, call: &Call) -> Option<String> {
 }
 
 /// Returns the problem of entries that no call has found.
-pub(super) fn of_unused(recorded: &Entries, noted: &Noted) -> Option<String> {
-    let is_used = |key: &String, entry: &Entry| match noted.calls.get(key) {
+pub(super) fn of_unused(recorded: &Entries, observed: &Observed) -> Option<String> {
+    let is_used = |key: &String, entry: &Entry| match observed.calls.get(key) {
         None => false,
         // A call with a problem has its own message.
         Some(call) if entry.record.is_some() => call.has_replayed || call.problem.is_some(),
@@ -83,7 +83,7 @@ pub(super) fn of_unused(recorded: &Entries, noted: &Noted) -> Option<String> {
     };
     let unused = recorded.iter().filter(|(key, entry)| !is_used(key, entry));
     let unused = listed(unused.map(|(key, _)| key))?;
-    let new = new_keys(recorded, noted);
+    let new = new_keys(recorded, observed);
 
     Some(format!(
         "No call has replayed or used {unused}.{new} After such an edit, a retry pays twice, or a job runs again. Restore \
@@ -94,8 +94,8 @@ pub(super) fn of_unused(recorded: &Entries, noted: &Noted) -> Option<String> {
 }
 
 /// Adds the new keys to a failure of the calls, because an edited key runs a body that would have been skipped.
-pub(super) fn of_failure(failure: String, recorded: &Entries, noted: &Noted) -> String {
-    let new = new_keys(recorded, noted);
+pub(super) fn of_failure(failure: String, recorded: &Entries, observed: &Observed) -> String {
+    let new = new_keys(recorded, observed);
     if new.is_empty() || recorded.is_empty() {
         return failure;
     }
@@ -104,8 +104,8 @@ pub(super) fn of_failure(failure: String, recorded: &Entries, noted: &Noted) -> 
     )
 }
 
-fn new_keys(recorded: &Entries, noted: &Noted) -> String {
-    let new = noted
+fn new_keys(recorded: &Entries, observed: &Observed) -> String {
+    let new = observed
         .calls
         .keys()
         .filter(|key| !recorded.contains_key(*key));

@@ -103,12 +103,11 @@ pub(super) fn manager(
     let quorum = Quorum::new(
         nodes,
         Duration::from_millis(shared.scenario.node_timeout),
-        "",
         fences,
-        Runtime::of_caller(),
+        crate::context::Context::new("", Runtime::of_caller()),
     );
     // The log's throttle is shared by all worlds, and its timer would outlast this one.
-    quorum.log_timer.start();
+    quorum.context.log_timer.start();
     LockManager {
         inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(max_ttl))),
     }

@@ -26,7 +26,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
     const MIN_TIMEOUT: Duration = Duration::from_secs(2);
     let limit = quorum.node_timeout.saturating_mul(10).max(MIN_TIMEOUT);
     let task_quorum = Arc::clone(quorum);
-    let diagnoses = quorum.runtime.run_to_end(async move {
+    let diagnoses = quorum.context.runtime.run_to_end(async move {
         task_quorum.startup.finished().await;
         let deadline = Deadline::within(limit);
         let nodes = task_quorum.nodes().iter();
@@ -45,7 +45,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
         needed: quorum.majority(),
         node_timeout: quorum.node_timeout,
         max_ttl,
-        risks: quorum.risks.clone(),
+        risks: quorum.context.risks.clone(),
         nodes: nodes
             .map(|(node, servers)| DiagnosedNode {
                 node: Arc::clone(node.name()),

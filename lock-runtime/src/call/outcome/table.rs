@@ -63,7 +63,7 @@ impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
             let checked = while_held(lease, manager.key_check.before_call(&self.0, lease)).await;
             checked.map_err(NotRun::Error)?;
 
-            let row = Arc::new(ResultRow::new(self.0, lease));
+            let row = Arc::new(ResultRow::new(self.0, manager.late_writes.clone(), lease));
             let found = while_held(lease, row.find_result()).await;
             if let Some(result) = found.map_err(NotRun::Error)? {
                 return Err(NotRun::Stored(result.into()));
@@ -98,7 +98,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 return Err(refusal);
             }
             Err(error) => {
-                lease.quorum.counters.results_unconfirmed.add();
+                lease.context().counters.results_unconfirmed.add();
                 let risk = if self.0.store_later(text) {
                     "the process keeps trying"
                 } else {

@@ -95,7 +95,7 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                 Claimed::Done(Done::Result(content)) => Err(NotRun::Stored(content.into())),
                 Claimed::Done(Done::Run(run)) => {
                     // Without Redis, this is how every replica finds the run of another.
-                    if !lease.quorum.risks.has_no_redis
+                    if !lease.context().risks.has_no_redis
                         && let Some(left_out) = CALL_LINES.may_log(name, "receipt")
                     {
                         log!(

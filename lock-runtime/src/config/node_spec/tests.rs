@@ -224,7 +224,7 @@ fn none_must_be_the_only_node() {
     let builder = || LockManager::builder().prefix("shop:");
     for list in ["none", " 'none'\r\n", r#"["none"]"#] {
         let locks = builder().nodes(list).build().expect("valid");
-        assert!(locks.inner.quorum.risks.has_no_redis, "{list}");
+        assert!(locks.inner.context.risks.has_no_redis, "{list}");
     }
 
     for (list, position) in [

@@ -21,7 +21,7 @@ pub(crate) async fn commit(
     lease: &LeaseInner,
     json: Option<Result<Vec<u8>, String>>,
 ) -> Result<(), LockError> {
-    let limits = Limits::of(&lease.quorum, &lease.options);
+    let limits = Limits::of(lease.context(), &lease.options);
     if matches!(&json, Some(Ok(json)) if decline::is_decline(&lease.options, json)) {
         let undone = limits.with_timeout(decline::undo_body(session)).await;
         check_step(undone, session, lease).await?;
@@ -135,7 +135,7 @@ pub(crate) enum Rollback {
 
 /// Rolls back the body's transaction. If that has ended early, tries to write an in-doubt marker instead.
 pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> Rollback {
-    let limits = Limits::of(&lease.quorum, &lease.options);
+    let limits = Limits::of(lease.context(), &lease.options);
     let rolled_back = match early_end::has_ended_early(session, lease).await {
         Ok(true) => {
             early_end::mark_in_doubt(session, lease).await;

@@ -22,7 +22,7 @@ pub(super) async fn has_ended_early(
     if lease.options.remember.is_none() || session.dialect() != Dialect::Postgres {
         return Ok(false);
     }
-    let limits = Limits::of(&lease.quorum, &lease.options);
+    let limits = Limits::of(lease.context(), &lease.options);
     let mut may_be_stale = true;
     loop {
         let probed = limits
@@ -44,7 +44,7 @@ pub(super) async fn has_ended_early(
 /// Writes an in-doubt marker and reports the outcome. This reuses the call's connection, because the pool may have no
 /// other, and then discards it.
 pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner) {
-    let limits = Limits::of(&lease.quorum, &lease.options);
+    let limits = Limits::of(lease.context(), &lease.options);
     let marked = limits.with_timeout(write_mark(session, lease)).await;
     let name = lease.options.name;
     match discard_on_timeout(marked, session) {
@@ -61,7 +61,7 @@ pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner
 async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<(), DatabaseError> {
     let options = &lease.options;
     let dialect = session.dialect();
-    let key = options.first_key().prefixed(&lease.quorum.prefix);
+    let key = options.first_key().prefixed(&lease.context().prefix);
     // The driver may still consider the transaction open.
     drop(session.rollback().await);
     session.begin(dialect.begin_claim(options.ttl)).await?;

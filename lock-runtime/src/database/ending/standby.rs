@@ -50,10 +50,10 @@ pub(in crate::database) async fn commit_in_task(
     mut session: impl Session,
     limits: Limits<'_>,
 ) -> Result<(), DatabaseError> {
-    let quorum = Arc::clone(limits.quorum);
+    let context = Arc::clone(limits.context);
     let limit = limits.step_timeout();
     let work = async move {
-        let committed = within(&quorum, limit, commit(&mut session)).await;
+        let committed = within(&context, limit, commit(&mut session)).await;
         discard_on_timeout(committed.ok_or(limit), &mut session)
     };
     let Ok(runtime) = Handle::try_current() else {

@@ -50,7 +50,7 @@ impl Program<'_> {
         session: &mut impl Session,
         known: &[Known],
     ) -> Result<Option<Refusal>, DatabaseError> {
-        let (prefix, retired) = (&self.quorum.prefix, &self.quorum.retired_keys);
+        let (prefix, retired) = (&self.context.prefix, self.retired);
         let is_retired = |outline: &str| retired.contains(&retired_form(outline));
         if let Some(key) = self.outlines.iter().find(|it| is_retired(it)) {
             log!(
@@ -122,7 +122,7 @@ impl Program<'_> {
 
             // Only a record that fits no other outline shows that this one has been in use.
             let is_own = |key: &String| all.iter().filter(|it| fits(it, key)).count() == 1;
-            let found = sample(session, &self.quorum.prefix, function.outline).await?;
+            let found = sample(session, &self.context.prefix, function.outline).await?;
             let (has_row, has_records) = (rows.next().is_some(), found.keys.iter().any(is_own));
             // A key with records but no row is already deployed, by a build that could not write the row.
             if has_row || !has_records {
@@ -137,11 +137,11 @@ impl Program<'_> {
     }
 
     fn explain_edit(&self, lost: &[&Known], gained: &[Gained]) -> String {
-        let mut retired = self.quorum.retired_keys.clone();
+        let mut retired = self.retired.clone();
         retired.retain(|key| self.outlines.iter().all(|it| retired_form(it) != *key));
         retired.extend(lost.iter().map(|row| retired_form(&row.outline)));
         let retired = Vec::from_iter(retired).join(",");
-        let setting = if self.quorum.risks.accepted.reads_variables {
+        let setting = if self.context.risks.accepted.reads_variables {
             format!("set LOCK_RETIRED_KEYS={retired}")
         } else {
             format!("call `.retired_keys(\"{retired}\")`")

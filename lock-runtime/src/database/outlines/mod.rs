@@ -21,9 +21,10 @@ use super::limits::{Limits, RowWait};
 use super::retry::{MAX_RETRIES, TableLock};
 use super::tries::{FirstStatements, open};
 use super::{Database, DatabaseError, PoolWatch, Session};
+use crate::context::Context;
 use crate::error::LockError;
+use crate::key::retired::RetiredKeys;
 use crate::lease::LeaseInner;
-use crate::quorum::Quorum;
 use crate::telemetry::log;
 use crate::util::mutex::Locked;
 use program::{Compared, Refusal, compare};
@@ -42,6 +43,7 @@ struct Verdict {
 pub(crate) struct KeyCheck {
     /// Whether the manager is installed or comes from `from_env`. Any other may have a second prefix on purpose.
     pub(crate) is_of_process: AtomicBool,
+    pub(crate) retired: RetiredKeys,
     by_pool: Mutex<HashMap<Option<usize>, KnownPool>>,
 }
 
@@ -57,13 +59,13 @@ impl KeyCheck {
     pub(super) async fn at_startup(
         &self,
         session: &mut impl Session,
-        quorum: &Quorum,
+        context: &Context,
         database: &impl Database,
     ) -> Result<(), DatabaseError> {
         self.by_pool.locked().remove(&database.__pool_address());
         let mut retries = 0..MAX_RETRIES;
         let refusal = loop {
-            let error = match compare(session, quorum, true).await {
+            let error = match compare(session, context, &self.retired, true).await {
                 Ok(Compared::Done(refusal)) => break refusal,
                 // Without a verdict, the first call compares again.
                 Ok(Compared::TableLocked(_)) => return session.rollback().await,
@@ -96,21 +98,22 @@ impl KeyCheck {
         database: &impl Database,
         lease: &LeaseInner,
     ) -> Result<(), LockError> {
-        let (quorum, key) = (&lease.quorum, lease.options.first_key());
+        let (context, key) = (lease.context(), lease.options.first_key());
         let function = lease.options.registered.filter(|it| it.uses_table);
-        let Some(function) = function.filter(|_| !quorum.risks.is_for_tests) else {
+        let Some(function) = function.filter(|_| context.test_mode.is_none()) else {
             return Ok(());
         };
 
         let verdict = self.verdict(database);
         if !verdict.refusal.initialized() {
             let first_call = FirstCall {
-                quorum,
+                context,
+                retired: &self.retired,
                 verdict: &verdict,
                 with_prefix: self.is_of_process.load(Ordering::Relaxed),
             };
             // A locked table does not mean that another caller is doing this call's work.
-            let mut limits = Limits::of(quorum, &lease.options);
+            let mut limits = Limits::of(context, &lease.options);
             limits.busy_after = None;
             open(database, limits, &key, &first_call).await?;
         }
@@ -139,14 +142,15 @@ impl KeyCheck {
 
 /// Compares once for all concurrent calls, each of which waits within its own limits.
 struct FirstCall<'a> {
-    quorum: &'a Quorum,
+    context: &'a Context,
+    retired: &'a RetiredKeys,
     verdict: &'a Verdict,
     with_prefix: bool,
 }
 
 impl FirstCall<'_> {
     async fn compare(&self, session: &mut impl Session) -> Result<Option<Refusal>, DatabaseError> {
-        let error = match compare(session, self.quorum, self.with_prefix).await {
+        let error = match compare(session, self.context, self.retired, self.with_prefix).await {
             Ok(Compared::Done(refusal)) => return Ok(refusal),
             Ok(Compared::TableLocked(error)) | Err(error) => error,
         };

@@ -19,7 +19,7 @@ impl Program<'_> {
         known: &[Known],
         changes: &mut Changes,
     ) -> Result<Option<Refusal>, DatabaseError> {
-        let own = &*self.quorum.prefix;
+        let own = &*self.context.prefix;
         let rows = list_all(session, PREFIXES).await?;
         let listed: BTreeSet<&str> = rows.iter().map(|row| &*row.rest).collect();
         if !listed.contains(own) || !changes.is_empty() {
@@ -35,7 +35,7 @@ impl Program<'_> {
             let mut rows = known.iter().filter(|row| is_of_process(own, row));
             rows.any(|row| row.unit.is_empty() || row.unit == *unit)
         };
-        if self.quorum.risks.accepted.contains(Risk::NewPrefix)
+        if self.context.risks.accepted.contains(Risk::NewPrefix)
             || self.units.iter().all(has_started)
         {
             return Ok(None);
@@ -65,7 +65,7 @@ impl Program<'_> {
     }
 
     fn refuse_prefix(&self, other: &str) -> Refusal {
-        let accepted = &self.quorum.risks.accepted;
+        let accepted = &self.context.risks.accepted;
         let restore = if other.is_empty() {
             let setting = accepted.with([Risk::NoPrefix]).setting();
             format!("remove the prefix and start with {setting}")
@@ -77,7 +77,7 @@ impl Program<'_> {
              {restore}, or finished work is done again. For a deliberate second prefix, as for a tenant, staging or tests, \
              start once with {}, and remove `new-prefix` after the first payment or job, because it turns this check off",
             Escaped(other),
-            Escaped(&self.quorum.prefix),
+            Escaped(&self.context.prefix),
             accepted.with([Risk::NewPrefix]).setting()
         );
         Refusal {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::known::{self, Changes, Known, Units};
+use crate::context::Context;
 use crate::database::failure::Cause;
 use crate::database::retry::TableLock;
 use crate::database::{DatabaseError, Session};
-use crate::quorum::Quorum;
+use crate::key::retired::RetiredKeys;
 use crate::registry::{self, Registered};
 use crate::telemetry::log;
 
@@ -27,7 +28,8 @@ pub(super) enum Compared {
 
 /// The functions that write records to a table, and the manager with which they are checked.
 pub(super) struct Program<'a> {
-    pub(super) quorum: &'a Quorum,
+    pub(super) context: &'a Context,
+    pub(super) retired: &'a RetiredKeys,
     pub(super) outlines: BTreeSet<&'static str>,
     pub(super) units: Units,
 }
@@ -35,11 +37,13 @@ pub(super) struct Program<'a> {
 /// Runs in a transaction of its own, and updates the rows unless it refuses something.
 pub(super) async fn compare(
     session: &mut impl Session,
-    quorum: &Quorum,
+    context: &Context,
+    retired: &RetiredKeys,
     with_prefix: bool,
 ) -> Result<Compared, DatabaseError> {
     let program = Program {
-        quorum,
+        context,
+        retired,
         outlines: registry::functions().map(|it| it.outline).collect(),
         units: registry::functions().map(Registered::unit).collect(),
     };
@@ -49,8 +53,8 @@ pub(super) async fn compare(
 
     let begin = session.dialect().statements(1).begin_sweep;
     session.begin(begin).await?;
-    let known = Known::list(session, &quorum.prefix).await?;
-    let mut changes = known::changes(&quorum.prefix, &program.units, &known);
+    let known = Known::list(session, &context.prefix).await?;
+    let mut changes = known::changes(&context.prefix, &program.units, &known);
     let mut refusal = None;
     if with_prefix {
         refusal = program.check_prefix(session, &known, &mut changes).await?;

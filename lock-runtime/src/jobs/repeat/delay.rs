@@ -22,7 +22,7 @@ impl Delay {
     /// Returns when to call the job for the due time `due`.
     pub(super) fn after(self, report: &JobReport, due: SystemTime) -> SystemTime {
         let window = open_window(report, due);
-        let longest = window.map(|it| it.longest_delay(&report.manager.quorum));
+        let longest = window.map(|it| it.longest_delay(&report.manager.context));
         after(due, longest.unwrap_or_default().mul_f64(self.0))
     }
 }
@@ -31,7 +31,7 @@ impl Delay {
 /// longest delay, and then at most half the remaining catch-up window, so that a lone replica does not miss the run.
 pub(super) fn head_start(report: &JobReport, from: SystemTime) -> Duration {
     open_window(report, from).map_or(TAKEOVER_TIME, |window| {
-        let last_start = after(window.due, window.longest_delay(&report.manager.quorum));
+        let last_start = after(window.due, window.longest_delay(&report.manager.context));
         span(from, last_start) + TAKEOVER_TIME.min(span(from, window.closes) / 2)
     })
 }
@@ -40,7 +40,7 @@ pub(super) fn head_start(report: &JobReport, from: SystemTime) -> Duration {
 /// that moment and the others delay their calls.
 pub(super) fn wait_after(report: &JobReport, window: CatchUpWindow) -> Option<Duration> {
     let next = open_window(report, window.closes)?;
-    let is_delayed = !next.longest_delay(&report.manager.quorum).is_zero();
+    let is_delayed = !next.longest_delay(&report.manager.context).is_zero();
     is_delayed.then(|| head_start(report, next.due))
 }
 

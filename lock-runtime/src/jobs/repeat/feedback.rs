@@ -240,7 +240,7 @@ impl Reports {
         let report = JobReport {
             manager: Arc::clone(manager),
             options: options.clone(),
-            at: manager.quorum.runtime.now(),
+            at: manager.context.runtime.now(),
             acquired: match acquired {
                 Ok(lease) => Ok((lease.shared(), lease.inner().last_run())),
                 Err(error) => Err(error.clone()),

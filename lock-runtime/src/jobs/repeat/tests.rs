@@ -10,6 +10,7 @@ use jiff::civil::{Date, DateTime, date};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use crate::context::TestMode;
 use crate::manager::{LockManager, embedded};
 use crate::node::MemoryNode;
 use crate::util::wall_clock::WallClock;
@@ -79,7 +80,7 @@ impl World {
             .each_ref()
             .map(|node| Arc::new(node.connection()));
         let locks = LockManager {
-            inner: Arc::new(embedded(connections.clone())),
+            inner: Arc::new(embedded(connections.clone(), TestMode::InMemory)),
         };
         let job = locks
             .lock("job")

@@ -74,13 +74,13 @@ impl LeaseInner {
             .saturating_mul(RESERVE_TIMEOUTS)
             .max(ttl / 3);
         let spare = ttl.checked_sub(reserve)?.checked_sub(self.used_ttl())?;
-        self.quorum.runtime.now().checked_add(spare)
+        self.context().runtime.now().checked_add(spare)
     }
 
     /// How much of the TTL has passed since the last confirmed request.
     pub(in crate::lease) fn used_ttl(&self) -> Duration {
         let confirmed_at = self.state().confirmed_at;
-        self.quorum
+        self.context()
             .runtime
             .since(confirmed_at.unwrap_or(self.acquired))
     }
@@ -97,7 +97,7 @@ impl LeaseInner {
         if state.late_renewals.len() < MAX_LATE_RENEWALS {
             state.late_renewals.push(rounds.clone());
             drop(state);
-            self.quorum
+            self.context()
                 .runtime
                 .spawn(count_late_votes(Arc::downgrade(self), rounds));
         }
@@ -131,7 +131,9 @@ impl LeaseInner {
         if let Some(until) =
             confirmed_at.and_then(|sent| validity::deadline(sent, self.options.ttl))
         {
-            self.tenure.expiry.renew(self.quorum.runtime.now(), until);
+            self.tenure
+                .expiry
+                .renew(self.context().runtime.now(), until);
         }
         let had_failed = {
             let mut state = self.state();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::context::Context;
 use crate::manager::{LockManager, ManagerInner};
 use crate::node::{
     Action, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
@@ -104,7 +105,12 @@ impl Node for Connection {
 
 fn manager(connections: [Arc<Connection>; 3]) -> LockManager {
     let nodes = connections.map(|node| -> Arc<dyn Node> { node }).into();
-    let quorum = Quorum::new(nodes, 10 * TTL, "", Fences::default(), Runtime::of_caller());
+    let quorum = Quorum::new(
+        nodes,
+        10 * TTL,
+        Fences::default(),
+        Context::new("", Runtime::of_caller()),
+    );
     let inner = Arc::new(ManagerInner::new(quorum, TTL));
     LockManager { inner }
 }

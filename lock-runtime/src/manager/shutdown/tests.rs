@@ -22,7 +22,7 @@ async fn no_body_starts_after_a_shutdown_has_released_its_lock() {
                 manager.acquirer.renewers.stop();
             });
 
-            let grants = &locks.inner.quorum.lifecycle.grants;
+            let grants = &locks.inner.context.lifecycle.grants;
             let call = locks.lock("k").on_lost(on_lost);
             let held = call.run(|_| async { grants.count() }).await;
             assert!(!matches!(held, Ok(0)), "{on_lost:?} at point {point}");

@@ -100,7 +100,7 @@ pub(super) async fn acquire_in_order(
     request: &AcquireRequest,
 ) -> Result<Grant, NotAcquired> {
     let ranks = quorum
-        .ranks_for_request(&request.wire_key(&quorum.prefix))
+        .ranks_for_request(&request.wire_key(&quorum.context.prefix))
         .await;
     let mut round = Round::new(quorum, request)?;
     if round.needs_probe() {
@@ -133,7 +133,7 @@ fn tie_break_deadline(quorum: &Quorum, ttl: Duration) -> Instant {
 
 /// Retries the other nodes while the vote is split, until the deadline, the retry limit or a shutdown.
 async fn lead(round: &Round, until: Instant) -> Decision {
-    let lifecycle = &round.grant.quorum.lifecycle;
+    let lifecycle = &round.grant.quorum.context.lifecycle;
     for retry in 0..MAX_LEADER_RETRIES {
         match round.wait_for_decision().await {
             Decision::Split

@@ -49,7 +49,7 @@ impl Quorum {
                 decision = Box::pin(lookup.clear_outdated_records(&round, decision)).await;
             }
             if round.needs_tie_break(decision) {
-                self.counters.split_votes.add();
+                self.context.counters.split_votes.add();
                 return Box::pin(contention::break_tie(round)).await;
             }
             if may_repeat && round.was_interrupted(decision) {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::context::Origin;
 use crate::key::LockKey;
 use crate::node::{Lookup, LookupLimit, Remaining, Token};
-use crate::quorum::Origin;
 
 /// The parameters of an attempt to acquire one lock.
 #[derive(Clone, Debug)]

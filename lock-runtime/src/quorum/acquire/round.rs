@@ -35,7 +35,7 @@ impl Round {
             grant.owner.lookup_limit.get_or_init(|| Arc::clone(limit));
         }
         // Check only after the grant has been counted, or a concurrent shutdown could miss it.
-        if !quorum.lifecycle.accepts(request.origin) {
+        if !quorum.context.lifecycle.accepts(request.origin) {
             return Err(LockError::shutting_down(&request.key));
         }
         Ok(Self {
@@ -227,10 +227,12 @@ impl Round {
         if self.read(|replies| replies.iter().flatten().all(is_held_or_done)) {
             self.grant.owner.sent_to.seal();
             if self.read(|replies| replies.contains(&None)) {
-                return Arc::clone(&self.grant.quorum).runtime.spawn(async move {
-                    self.replies.wait_for_all().await;
-                    self.exclude_rejecting_nodes();
-                });
+                return Arc::clone(&self.grant.quorum.context)
+                    .runtime
+                    .spawn(async move {
+                        self.replies.wait_for_all().await;
+                        self.exclude_rejecting_nodes();
+                    });
             }
         }
         self.exclude_rejecting_nodes();

@@ -7,12 +7,13 @@ use tokio::time::timeout_at;
 
 use super::load::Load;
 use super::{Denied, Priority, Slot};
+use crate::context::Origin;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{Lag, Node, ShardId};
 use crate::quorum::rules::votes::Decision;
 use crate::quorum::verdict::refusal;
-use crate::quorum::{AcquireRequest, Grant, NotAcquired, Origin, Quorum};
+use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum};
 use crate::telemetry::{self, QuorumOutcome};
 
 impl Quorum {
@@ -23,7 +24,7 @@ impl Quorum {
     ) -> Result<Slot, LockError> {
         let shard = match &request.permit {
             Some(wire_key) => self.shard("", wire_key),
-            None => self.shard(&self.prefix, request.key.as_str()),
+            None => self.shard(&self.context.prefix, request.key.as_str()),
         };
         let priority = match request.origin {
             _ if request.completion.is_some() => Priority::Completion,
@@ -60,7 +61,7 @@ impl Quorum {
         let Some(send_by) = send_by else {
             return admitted.await;
         };
-        if self.runtime.now() < send_by
+        if self.context.runtime.now() < send_by
             && let Ok(outcome) = timeout_at(send_by.into(), admitted).await
         {
             return outcome;
@@ -89,13 +90,13 @@ impl Quorum {
 
     /// Whether a majority of this key's servers is connected and responding, however late.
     pub(in crate::quorum) fn is_available(&self, key: &LockKey) -> bool {
-        let shard = self.shard(&self.prefix, key.as_str());
+        let shard = self.shard(&self.context.prefix, key.as_str());
         Load::of(self, shard).lag != Lag::Unavailable
     }
 
     /// Whether new calls for this key are currently rejected if they find no slot.
     pub(crate) fn is_overloaded(&self, key: &LockKey) -> bool {
-        let shard = self.shard(&self.prefix, key.as_str());
+        let shard = self.shard(&self.context.prefix, key.as_str());
         self.with_queue(shard, |queue, _| queue.window.is_overloaded())
     }
 }

@@ -29,11 +29,11 @@ impl Load {
                 .min(),
         };
         Self {
-            now: quorum.runtime.now(),
+            now: quorum.context.runtime.now(),
             node_timeout: quorum.node_timeout,
             lag,
             overdue_since: overdue_since.map(Into::into),
-            is_shutting_down: !quorum.lifecycle.is_open(),
+            is_shutting_down: !quorum.context.lifecycle.is_open(),
         }
     }
 

@@ -50,7 +50,7 @@ impl HeldBack {
             inbox: Arc::clone(&inbox),
             position,
         };
-        quorum.runtime.spawn(task.run(shard));
+        quorum.context.runtime.spawn(task.run(shard));
     }
 
     /// Sends this key's releases immediately, so that a new request does not find this process's old lock.

@@ -30,7 +30,7 @@ impl LateWait {
         self.0.wait_for_decision().await;
         // A node that has rejected the result or failed can still accept the next proposal.
         let can_vote = |_: &_| true;
-        let may_wait = || !quorum.lifecycle.is_stopped();
+        let may_wait = || !quorum.context.lifecycle.is_stopped();
         quorum
             .wait_for_late_responses(&self.0, &owner.key, can_vote, may_wait)
             .await;

@@ -122,7 +122,7 @@ impl Retries {
         } else {
             (&self.records, 1)
         };
-        let now = quorum.runtime.now();
+        let now = quorum.context.runtime.now();
         let retry = Arc::new(Retry {
             release: Arc::clone(release),
             expires: now.checked_add(time).unwrap_or(now),
@@ -150,7 +150,7 @@ impl Retries {
                     limit: MIN_LIMIT,
                     is_done: false,
                 };
-                quorum.runtime.spawn(task.run());
+                quorum.context.runtime.spawn(task.run());
             }
         }
     }
@@ -194,7 +194,7 @@ impl Retry {
         let quorum = &releasing.quorum;
         releasing
             .resend_by()
-            .is_some_and(|resend_by| resend_by <= now || !quorum.lifecycle.is_open())
+            .is_some_and(|resend_by| resend_by <= now || !quorum.context.lifecycle.is_open())
             && self.urgent_copies.load(Ordering::Relaxed) & (1 << node) == 0
             && !self.release.read(is_confirmed)
             && quorum.nodes[node].lag(quorum.shard("", &releasing.owner.key)) != Lag::Unavailable
@@ -210,10 +210,12 @@ impl Drop for Retry {
         }
         quorum.retries.locks.add_permits(room);
         if *self.missing.get_mut() > 0 {
-            quorum.counters.releases_abandoned.add();
-            quorum.retries.abandon(quorum.runtime.now(), self.expires);
+            quorum.context.counters.releases_abandoned.add();
+            quorum
+                .retries
+                .abandon(quorum.context.runtime.now(), self.expires);
         }
-        quorum.lifecycle.releases.leave();
+        quorum.context.lifecycle.releases.leave();
     }
 }
 
@@ -231,7 +233,7 @@ impl Task {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         while !self.is_done {
             sleep(backoff.next()).await;
-            let now = self.quorum.runtime.now();
+            let now = self.quorum.context.runtime.now();
             self.queue().locked().remove_expired(now);
             while self.send_batch().await {
                 backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
@@ -268,7 +270,7 @@ impl Task {
     }
 
     fn exempt_urgent_results(&self) {
-        let now = self.quorum.runtime.now();
+        let now = self.quorum.context.runtime.now();
         let mut queue = self.queue().locked();
         let Queue {
             unlimited, results, ..
@@ -290,7 +292,7 @@ impl Task {
     ) -> Vec<(Arc<Retry>, Response)> {
         let mut sent = Vec::new();
         let mut room = max_in_flight(self.quorum.node_timeout);
-        let now = self.quorum.runtime.now();
+        let now = self.quorum.context.runtime.now();
         while room > 0 {
             let Some(retry) = pop(&mut self.queue().locked()) else {
                 break;
@@ -326,7 +328,7 @@ impl Task {
 
     fn confirm(&self, retry: &Retry) {
         retry.missing.fetch_sub(1, Ordering::Relaxed);
-        self.quorum.lifecycle.count_executed_release();
+        self.quorum.context.lifecycle.count_executed_release();
     }
 
     fn queue(&self) -> &Mutex<Queue> {

@@ -39,7 +39,7 @@ pub(super) async fn clear_outdated(round: &Round, decision: Decision) -> Decisio
     }
     let quorum = &round.grant.quorum;
     // A fresh token owns no lock, so the release below only writes the empty record.
-    let Ok(token) = quorum.owner_tokens.fresh(None) else {
+    let Ok(token) = quorum.context.owner_tokens.fresh(None) else {
         return decision;
     };
     let owner = Ownership::new(Arc::clone(&round.grant.owner.key), token);

@@ -44,11 +44,11 @@ impl Quorum {
         let Some(fence) = self
             .fences
             .propose(1)
-            .filter(|_| !self.runtime.follows_caller)
+            .filter(|_| !self.context.runtime.follows_caller)
         else {
             return;
         };
-        let ended = self.runtime.now();
+        let ended = self.context.runtime.now();
         let token = fence.token();
         let mut state = self.late_records.0.locked();
         let has_task = state.is_some();
@@ -68,7 +68,7 @@ impl Quorum {
         }
         drop(state);
         if !has_task {
-            self.runtime.spawn(deliver(Arc::downgrade(self)));
+            self.context.runtime.spawn(deliver(Arc::downgrade(self)));
         }
     }
 
@@ -85,7 +85,9 @@ impl Quorum {
         let job = run.schedule.job();
         let records = states.filter_map(|state| state.record.as_ref());
         let (cleared, _) = latest(records.clone());
-        let left = job.retention.saturating_sub(self.runtime.since(run.ended));
+        let left = job
+            .retention
+            .saturating_sub(self.context.runtime.since(run.ended));
         let is_known = records.filter(|stored| job.is_done(stored)).count() >= self.majority();
         if is_known || cleared >= run.token || left.is_zero() {
             return true;
@@ -117,7 +119,10 @@ impl Quorum {
 }
 
 async fn deliver(quorum: Weak<Quorum>) {
-    while let Some(quorum) = quorum.upgrade().filter(|it| !it.lifecycle.is_stopped()) {
+    while let Some(quorum) = quorum
+        .upgrade()
+        .filter(|it| !it.context.lifecycle.is_stopped())
+    {
         let has_runs = {
             let mut state = quorum.late_records.0.locked();
             state.take_if(|runs| runs.is_empty());
@@ -129,7 +134,7 @@ async fn deliver(quorum: Weak<Quorum>) {
         if quorum.is_ready().await {
             let runs = quorum.late_records.0.locked().clone().unwrap_or_default();
             for (key, run) in runs {
-                if !quorum.lifecycle.is_stopped()
+                if !quorum.context.lifecycle.is_stopped()
                     && quorum.store_run(&key, run).await
                     && let Some(runs) = &mut *quorum.late_records.0.locked()
                     && runs.get(&key) == Some(&run)

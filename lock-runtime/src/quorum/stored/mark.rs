@@ -54,7 +54,7 @@ impl Grant {
     /// marker. If delayed, it can remove the marker of a later function without `database`. `docs/operations/rollouts.md`
     /// requires stopping such processes first, or a separate duplicate check.
     pub(crate) fn earlier_marks(&self) -> Option<Marks> {
-        let token = self.quorum.owner_tokens.fresh(None).ok()?;
+        let token = self.quorum.context.owner_tokens.fresh(None).ok()?;
         let non_holder = Ownership::new(Arc::clone(&self.owner.key), token);
         Some(self.marks_as(non_holder, TOKEN_LIMIT))
     }
@@ -159,7 +159,7 @@ impl Marks {
             cleared: self.cleared,
             ttl: life,
         };
-        let sent = quorum.runtime.now();
+        let sent = quorum.context.runtime.now();
         let request =
             NodeCommand::with_late_timeout(&self.owner, action, quorum.deadline(), Some(self.ttl));
         inbox.send(&quorum.nodes, &request, |_, _| true);
@@ -172,11 +172,11 @@ impl Marks {
             // soon, and the withdrawal must be written before that.
             let may_wait = || {
                 quorum.is_available(&self.key)
-                    && quorum.runtime.since(sent) < self.ttl
+                    && quorum.context.runtime.since(sent) < self.ttl
                     && check_lease().is_ok()
             };
             let late = quorum.wait_for_late_responses(inbox, &self.owner.key, can_vote, may_wait);
-            quorum.runtime.run(pin!(late)).await;
+            quorum.context.runtime.run(pin!(late)).await;
             check_lease()
         })
     }

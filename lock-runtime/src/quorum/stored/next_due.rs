@@ -16,7 +16,7 @@ impl Quorum {
     pub(crate) fn advance_next_due(self: &Arc<Self>, key: LockKey, tick: u64, next: SystemTime) {
         let quorum = Arc::clone(self);
         let next_due = Tick::from(next).number.unwrap_or(0);
-        self.runtime.spawn(async move {
+        self.context.runtime.spawn(async move {
             let states = quorum.inspect(&key).await;
             let records = states
                 .iter()

@@ -238,7 +238,7 @@ impl Grant {
 
     /// Marks the run as successful, so that the release stores its last-run record.
     pub(crate) fn succeed(&mut self, schedule: Schedule) {
-        let run = self.quorum.runtime.since(self.sent);
+        let run = self.quorum.context.runtime.since(self.sent);
         let cleared = match self.found {
             Found::Job { cleared, .. } => cleared,
             _ => 0,

@@ -116,7 +116,7 @@ impl Quorum {
     }
 
     fn reruns_key(&self) -> Arc<str> {
-        LockKey::from(RERUNS).prefixed(&self.prefix)
+        LockKey::from(RERUNS).prefixed(&self.context.prefix)
     }
 
     fn require_majority<T>(

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::context::Context;
 use crate::manager::ManagerInner;
 use crate::node::NodeError;
 use crate::quorum::capacity::MAX_LOCKS;
@@ -115,9 +116,8 @@ fn manager<const N: usize>() -> ([Arc<SlowNode>; N], LockManager) {
     let quorum = Quorum::new(
         dynamic.collect(),
         NODE_TIMEOUT,
-        "",
         Fences::default(),
-        Runtime::of_caller(),
+        Context::new("", Runtime::of_caller()),
     );
     let inner = Arc::new(ManagerInner::new(quorum, TTL));
     (nodes, LockManager { inner })

@@ -8,6 +8,7 @@ use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
 
 use crate::config::DEFAULT_MAX_TTL;
+use crate::context::Context;
 use crate::manager::{LockManager, LockRequest, ManagerInner};
 use crate::node::{
     Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand, Pending,
@@ -58,7 +59,12 @@ fn manager(nodes: &[MemoryNode], delay: fn() -> Duration) -> LockManager {
         Arc::new(Distant { node, delay })
     };
     let (nodes, runtime) = (nodes.iter().map(distant).collect(), Runtime::of_caller());
-    let quorum = Quorum::new(nodes, TTL / 10, "", Fences::default(), runtime);
+    let quorum = Quorum::new(
+        nodes,
+        TTL / 10,
+        Fences::default(),
+        Context::new("", runtime),
+    );
     let inner = Arc::new(ManagerInner::new(quorum, DEFAULT_MAX_TTL));
     LockManager { inner }
 }

@@ -3,6 +3,7 @@
 use tokio::time::Instant;
 
 use super::*;
+use crate::context::Context;
 use crate::node::Health;
 
 const SLOW: Duration = Duration::from_millis(80);
@@ -56,7 +57,12 @@ fn rated(health: Health) -> ([Arc<Rated>; 3], Arc<Quorum>, Acquires) {
         .iter()
         .map(|node| -> Arc<dyn Node> { Arc::clone(node) as _ });
     let runtime = Runtime::of_caller();
-    let quorum = Quorum::new(dynamic.collect(), TTL / 2, "", Fences::default(), runtime);
+    let quorum = Quorum::new(
+        dynamic.collect(),
+        TTL / 2,
+        Fences::default(),
+        Context::new("", runtime),
+    );
     (nodes, Arc::new(quorum), acquires)
 }
 

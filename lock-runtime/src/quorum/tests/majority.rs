@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::*;
 use crate::LockError;
+use crate::context::Context;
 use crate::node::NodeError;
 use crate::quorum::startup::bootstrap;
 
@@ -52,9 +53,8 @@ fn quorum_of(nodes: [ScriptedNode; 3]) -> Arc<Quorum> {
     Arc::new(Quorum::new(
         nodes.into_iter().collect(),
         TTL,
-        "",
         Fences::default(),
-        runtime,
+        Context::new("", runtime),
     ))
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::acquire::round::Round;
 use super::rules::votes::Decision;
 use super::{AcquireRequest, Fences, Quorum, Strategy};
+use crate::context::Context;
 use crate::key::LockKey;
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeCommand,
@@ -127,9 +128,8 @@ fn three() -> ([Arc<ManualNode>; 3], Arc<Quorum>) {
     let quorum = Quorum::new(
         dynamic.collect(),
         TTL / 2,
-        "",
         Fences::default(),
-        Runtime::of_caller(),
+        Context::new("", Runtime::of_caller()),
     );
     (nodes, Arc::new(quorum))
 }
@@ -170,8 +170,8 @@ async fn an_attempt_that_is_dropped_releases_all_nodes() {
         nodes[1].answer(rival());
     }
     assert_eq!(nodes.each_ref().map(|node| node.released()), [1, 1, 1]);
-    assert_eq!(quorum.lifecycle.grants.count(), 0);
-    assert_eq!(quorum.lifecycle.releases.count(), 0);
+    assert_eq!(quorum.context.lifecycle.grants.count(), 0);
+    assert_eq!(quorum.context.lifecycle.releases.count(), 0);
 }
 
 /// Otherwise, the response to the first request could be mistaken for the response to the second.

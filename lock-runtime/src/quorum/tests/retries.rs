@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::sleep;
 
 use super::TTL;
+use crate::context::TestMode;
 use crate::manager::{LockManager, embedded};
 use crate::node::MemoryNode;
 
@@ -17,7 +18,7 @@ async fn the_record_of_a_job_is_stored_after_an_outage_of_three_ttls() {
         }
     };
     let job = || {
-        let inner = Arc::new(embedded(nodes.clone()));
+        let inner = Arc::new(embedded(nodes.clone(), TestMode::InMemory));
         LockManager { inner }.lock("job").ttl(TTL).tick(1)
     };
 

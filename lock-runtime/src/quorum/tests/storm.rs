@@ -8,12 +8,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::{Fences, Quorum, Strategy, longest_attempt};
 use super::plain_lock;
+use crate::context::Context;
 use crate::key::LockKey;
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node, NodeCommand,
-    Ownership, Pending, ReplyTo, Tokens, VotingState, WaiterId, Watched,
+    Ownership, Pending, ReplyTo, VotingState, WaiterId, Watched,
 };
 use crate::runtime::Runtime;
+use crate::token::Tokens;
 use crate::util::time::between;
 
 const NODE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -84,9 +86,8 @@ fn client(nodes: &[Arc<MemoryNode>], silent: Option<usize>) -> Arc<Quorum> {
             .map(|(position, node)| SlowNode::to(node, silent == Some(position)))
             .collect(),
         NODE_TIMEOUT,
-        "",
         Fences::default(),
-        Runtime::of_caller(),
+        Context::new("", Runtime::of_caller()),
     ))
 }
 

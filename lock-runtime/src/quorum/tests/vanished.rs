@@ -4,6 +4,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::LockManager;
+use crate::context::Context;
 use crate::manager::ManagerInner;
 use crate::node::MemoryNode;
 
@@ -48,9 +49,8 @@ fn manager(delay: Duration) -> LockManager {
     let quorum = Quorum::new(
         vec![Arc::new(node)],
         timeout,
-        "",
         Fences::default(),
-        Runtime::of_caller(),
+        Context::new("", Runtime::of_caller()),
     );
     LockManager {
         inner: Arc::new(ManagerInner::new(quorum, TTL)),

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::config::{DEFAULT_MAX_TTL, DEFAULT_NODE_TIMEOUT};
+use crate::context::{Context, TestMode};
 use crate::manager::{LockManager, ManagerInner};
 use crate::node::{MemoryNode, Node};
 use crate::quorum::{Fences, Quorum};
@@ -62,10 +63,10 @@ const SERVICE: Service = Service {
 impl Service {
     fn manager(self, node: &MemoryNode, clock: WallClock) -> LockManager {
         let nodes = [Arc::new(node.connection()) as Arc<dyn Node>].into();
-        let (fences, runtime) = (Fences::default(), Runtime::of_caller());
-        let mut quorum = Quorum::new(nodes, DEFAULT_NODE_TIMEOUT, "", fences, runtime);
-        quorum.wall_clock = clock;
-        quorum.risks.is_for_tests = self.is_for_tests;
+        let mut context = Context::new("", Runtime::of_caller());
+        context.wall_clock = clock;
+        context.test_mode = self.is_for_tests.then_some(TestMode::InMemory);
+        let quorum = Quorum::new(nodes, DEFAULT_NODE_TIMEOUT, Fences::default(), context);
         let inner = Arc::new(ManagerInner::new(quorum, DEFAULT_MAX_TTL));
         LockManager { inner }
     }

@@ -15,9 +15,10 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::Marks;
+use crate::context::Origin;
 use crate::key::LockKey;
 use crate::node::{Action, NodeCommand, Ownership, ReplyTo};
-use crate::quorum::{Origin, Quorum, max_in_flight};
+use crate::quorum::{Quorum, max_in_flight};
 use crate::util::mutex::Locked;
 use crate::util::time::Backoff;
 
@@ -60,10 +61,10 @@ impl Marks {
     pub(super) fn withdraw_in_background(self, life: Duration) {
         let quorum = Arc::clone(&self.quorum);
         // In a forked process, a mutex may be locked forever.
-        if quorum.runtime.was_forked() {
+        if quorum.context.runtime.was_forked() {
             return;
         }
-        let now = quorum.runtime.now();
+        let now = quorum.context.runtime.now();
         let (waiting, confirmed) = oneshot::channel();
         let mark = Arc::new(Withdrawal {
             position: (self.key.digest(), self.token),
@@ -77,9 +78,9 @@ impl Marks {
             mark.send(&quorum, node)
         });
         let first = join_all(first);
-        quorum.lifecycle.grants.enter();
-        quorum.runtime.spawn(async move {
-            let lifecycle = &self.quorum.lifecycle;
+        quorum.context.lifecycle.grants.enter();
+        quorum.context.runtime.spawn(async move {
+            let lifecycle = &self.quorum.context.lifecycle;
             let all = async {
                 first.await;
                 select(
@@ -130,6 +131,7 @@ impl Withdrawals {
             queue.task = Arc::downgrade(&task);
             drop(queue);
             quorum
+                .context
                 .runtime
                 .spawn(retry_withdrawals(Arc::downgrade(quorum), node, task));
         }
@@ -172,7 +174,7 @@ async fn retry_withdrawals(quorum: Weak<Quorum>, node: usize, _task: Arc<()>) {
             let Some(quorum) = quorum.upgrade() else {
                 return;
             };
-            let now = quorum.runtime.now();
+            let now = quorum.context.runtime.now();
             let mut queue = quorum.withdrawals.0[node].locked();
             queue.marks.retain(|_, mark| now < mark.expires);
             if queue.marks.is_empty() {
@@ -203,12 +205,12 @@ mod tests {
     #[tokio::test]
     async fn a_bounded_number_waits_for_each_node() {
         let quorum = Arc::clone(&LockManager::in_memory().inner.quorum);
-        let owner = Ownership::new("k".into(), quorum.owner_tokens.fresh(None).unwrap());
+        let owner = Ownership::new("k".into(), quorum.context.owner_tokens.fresh(None).unwrap());
         for token in 0..=MAX_WITHDRAWALS as u64 {
             let mark = Withdrawal {
                 position: (0, token),
                 owner: Arc::clone(&owner),
-                expires: quorum.runtime.now(),
+                expires: quorum.context.runtime.now(),
                 _waiting: oneshot::channel().0,
             };
             Withdrawals::add(&quorum, 0, &Arc::new(mark));

@@ -8,6 +8,7 @@ use futures_util::poll;
 use tokio::time::advance;
 
 use super::*;
+use crate::context::Context;
 use crate::node::Answer;
 use crate::node::{Content, Kind, MemoryNode, Node, NodeError, ReplyTo};
 use crate::quorum::acquire::round::Round;
@@ -31,9 +32,8 @@ fn quorum(nodes: &[&Arc<dyn Node>]) -> Arc<Quorum> {
     Arc::new(Quorum::new(
         nodes,
         TTL / 2,
-        "",
         Fences::default(),
-        Runtime::of_caller(),
+        Context::new("", Runtime::of_caller()),
     ))
 }
 

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, advance, sleep, sleep_until};
 
+use crate::context::Context;
 use crate::manager::ManagerInner;
 use crate::node::{Action, Node};
 use crate::options::RedisUse;
@@ -53,9 +54,8 @@ impl World {
         let quorum = Quorum::new(
             nodes.collect(),
             NODE_TIMEOUT,
-            "",
             Fences::default(),
-            runtime,
+            Context::new("", runtime),
         );
         let inner = Arc::new(ManagerInner::new(quorum, TTL));
         let world = Self {
@@ -319,7 +319,7 @@ async fn attempts_to_store_a_result_obey_a_reduced_window_until_a_shutdown() {
     assert!(admitted_of_20(None) < 5);
     let storing = crate::quorum::acquire::request::Completion::default;
     assert!(admitted_of_20(Some(storing())) < 5);
-    quorum.lifecycle.drain();
+    quorum.context.lifecycle.drain();
     assert_eq!(admitted_of_20(Some(storing())), 20);
 }
 
@@ -438,14 +438,14 @@ async fn waiting_attempts_leave_nothing_behind() {
     let world = World::new().await;
     let quorum = &world.locks.inner.quorum;
     sleep(millis(10)).await;
-    let (tasks, references) = (quorum.runtime.tasks(), Arc::strong_count(quorum));
+    let (tasks, references) = (quorum.context.runtime.tasks(), Arc::strong_count(quorum));
     world.time_out(millis(300)).await;
     for number in 0..1000 {
         assert!(poll!(pin!(world.call(&format!("dropped:{number}")))).is_pending());
     }
     sleep(millis(100)).await;
     assert_eq!(world.acquires_of("dropped"), 0);
-    assert_eq!(quorum.runtime.tasks(), tasks);
+    assert_eq!(quorum.context.runtime.tasks(), tasks);
     assert_eq!(Arc::strong_count(quorum), references);
 }
 

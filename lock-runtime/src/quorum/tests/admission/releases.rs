@@ -214,7 +214,7 @@ async fn retries_without_a_record_are_limited() {
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_lifts_the_limit() {
     let world = World::with_held_back_releases(TTL, TTL).await;
-    world.locks.inner.quorum.lifecycle.drain();
+    world.locks.inner.context.lifecycle.drain();
     sleep(millis(20)).await;
     assert_eq!(world.releases_of("held"), 100);
 }

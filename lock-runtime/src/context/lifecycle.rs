@@ -41,12 +41,12 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(super) fn count_executed_release(&self) {
+    pub(crate) fn count_executed_release(&self) {
         self.executed_releases.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The total number of releases that nodes have executed. A shutdown uses it to detect progress.
-    pub(super) fn executed_releases(&self) -> usize {
+    pub(crate) fn executed_releases(&self) -> usize {
         self.executed_releases.load(Ordering::Relaxed)
     }
 

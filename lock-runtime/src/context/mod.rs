@@ -1,0 +1,76 @@
+//! What all parts of a manager share, whether or not they contact the nodes.
+
+mod lifecycle;
+pub(crate) mod replay_log;
+
+use std::sync::Arc;
+
+use crate::node::risks::RiskSettings;
+use crate::runtime::Runtime;
+use crate::telemetry::{Counters, LogTimer};
+use crate::token::{LockOwner, Token, Tokens};
+use crate::util::wall_clock::WallClock;
+
+pub(crate) use lifecycle::{Lifecycle, Origin, wait_until};
+
+use replay_log::ReplayLog;
+
+#[derive(Debug)]
+pub(crate) struct Context {
+    pub(crate) prefix: Box<str>,
+    /// Runs the manager's tasks and timers, and has its monotonic clock.
+    pub(crate) runtime: Runtime,
+    pub(crate) wall_clock: WallClock,
+    pub(crate) counters: Counters,
+    pub(crate) log_timer: LogTimer,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) risks: RiskSettings,
+    /// `None` unless all nodes are [`memory`](crate::memory) nodes, and were added in code.
+    pub(crate) test_mode: Option<TestMode>,
+    /// Stored next to each owner token, so that operators can identify the holder.
+    pub(crate) label: Option<Arc<str>>,
+    pub(crate) owner_tokens: Tokens,
+}
+
+/// How a manager for tests differs from a real one. None of them checks for edited keys, or delays a `cron` job.
+#[derive(Debug)]
+pub(crate) enum TestMode {
+    InMemory,
+    /// Jobs are due even after their `catch_up` window has closed.
+    AllJobsDue,
+    /// The manager of `assert_replays`, whose jobs are always due too.
+    Replay(Arc<ReplayLog>),
+    /// Simulates an outage. The nodes never recover, so a call that needs them makes only one attempt.
+    Unavailable,
+}
+
+impl Context {
+    pub(crate) fn new(prefix: &str, runtime: Runtime) -> Self {
+        Self {
+            prefix: prefix.into(),
+            runtime,
+            wall_clock: WallClock::System,
+            counters: Counters::default(),
+            log_timer: LogTimer::default(),
+            lifecycle: Lifecycle::default(),
+            risks: RiskSettings::default(),
+            test_mode: None,
+            label: None,
+            owner_tokens: Tokens::default(),
+        }
+    }
+
+    /// Draws a random owner token with the label of this process.
+    pub(crate) fn new_token(&self) -> Result<Token, getrandom::Error> {
+        self.owner_tokens.fresh(self.label.as_ref())
+    }
+
+    /// Draws a random owner for a row in the database.
+    pub(crate) fn new_owner(&self) -> Result<LockOwner, getrandom::Error> {
+        Ok(self.new_token()?.owner())
+    }
+
+    pub(crate) fn simulates_outage(&self) -> bool {
+        matches!(self.test_mode, Some(TestMode::Unavailable))
+    }
+}
