@@ -8,10 +8,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::context::Context;
 use crate::key::LockKey;
 use crate::node::{Holder, LockOwner};
-use crate::options::LockOptions;
-use crate::quorum::{CatchUpWindow, Quorum, Schedule};
+use crate::options::{LockSettings, Policy};
+use crate::quorum::CatchUpWindow;
 use crate::telemetry::{CALL_LINES, STUCK_LINES, log};
 use crate::util::mutex::Locked;
 
@@ -43,20 +44,20 @@ impl Holders {
     /// Records the holder that a node reported, and warns if it seems stuck. `sent_at` is when the request was sent.
     pub(super) fn observe(
         &self,
-        quorum: &Quorum,
-        options: &LockOptions,
+        context: &Context,
+        policy: &Policy<'_>,
         holder: Option<Holder>,
         sent_at: Instant,
     ) {
-        let key = options.first_key();
-        let now = quorum.context.runtime.now();
+        let key = policy.lock.key.clone();
+        let now = context.runtime.now();
         let earlier = self.take(&key);
         let seen = match (holder, earlier) {
             (Some(holder), earlier) => {
-                let seen = Observation::new(quorum, options, holder, sent_at).continuing(earlier);
-                let seems_dead = options.extend && seen.expires.is_some();
+                let seen = Observation::new(context, policy, holder, sent_at).continuing(earlier);
+                let seems_dead = policy.lock.extend && seen.expires.is_some();
                 if !seems_dead && !seen.has_expired(now) {
-                    seen.warn_if_stuck(quorum, options);
+                    seen.warn_if_stuck(context, policy);
                 }
                 seen
             }
@@ -79,19 +80,19 @@ impl Holders {
     /// seen recently. Logs a warning if the call takes over a lock that expired without a release.
     pub(super) fn end_wait(
         &self,
-        quorum: &Quorum,
-        options: &LockOptions,
+        context: &Context,
+        lock: &LockSettings,
         runs: bool,
     ) -> Option<LockOwner> {
         if !self.has_keys.load(Ordering::Relaxed) {
             return None;
         }
-        let name = options.name;
+        let name = lock.name;
         let is_recent =
-            |seen: &Observation| quorum.context.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
-        let seen = self.take(&options.first_key()).filter(is_recent)?;
+            |seen: &Observation| context.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
+        let seen = self.take(&lock.key).filter(is_recent)?;
         if runs
-            && seen.has_expired(quorum.context.runtime.now())
+            && seen.has_expired(context.runtime.now())
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
             log!(warn,
@@ -106,9 +107,9 @@ impl Holders {
 
     /// Discards the expected expiry when a call gives up waiting, because this process will not see whether the lock is
     /// released or expires.
-    pub(super) fn stop_watching(&self, options: &LockOptions) {
+    pub(super) fn stop_watching(&self, key: &LockKey) {
         if self.has_keys.load(Ordering::Relaxed)
-            && let Some(seen) = self.seen.locked().get_mut(&options.first_key())
+            && let Some(seen) = self.seen.locked().get_mut(key)
         {
             seen.expires = None;
         }
@@ -123,15 +124,15 @@ impl Holders {
 }
 
 impl Observation {
-    fn new(quorum: &Quorum, options: &LockOptions, holder: Holder, sent_at: Instant) -> Self {
+    fn new(context: &Context, policy: &Policy<'_>, holder: Holder, sent_at: Instant) -> Self {
         // A live holder renews with two thirds of the TTL left.
-        let is_near_expiry = |left: &Duration| *left < options.ttl / 2;
-        let now = quorum.context.wall_clock.now();
+        let is_near_expiry = |left: &Duration| *left < policy.lock.ttl / 2;
+        let now = context.wall_clock.now();
         Self {
             owner: holder.owner,
-            first_seen: quorum.context.runtime.now(),
-            last_seen: quorum.context.runtime.now(),
-            window: options.timetable().and_then(|it| it.at(now)),
+            first_seen: context.runtime.now(),
+            last_seen: context.runtime.now(),
+            window: policy.standby.and_then(|it| it.timetable?.at(now)),
             expires: holder
                 .remaining
                 .filter(is_near_expiry)
@@ -154,23 +155,21 @@ impl Observation {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    fn warn_if_stuck(&self, quorum: &Quorum, options: &LockOptions) {
-        let name = options.name;
-        let elapsed = quorum.context.runtime.since(self.first_seen);
-        // The holder may have waited for its database before it started.
-        let run_time =
-            elapsed.saturating_sub(options.database_timeout() * options.has_transaction().into());
-        let is_overdue = match (options.schedule.and_then(Schedule::period), self.window) {
+    fn warn_if_stuck(&self, context: &Context, policy: &Policy<'_>) {
+        let Some(standby) = policy.standby.filter(|_| policy.lock.max_hold.is_none()) else {
+            return;
+        };
+        let name = policy.lock.name;
+        let elapsed = context.runtime.since(self.first_seen);
+        let run_time = elapsed.saturating_sub(standby.start_delay);
+        let is_overdue = match (standby.period, self.window) {
             (Some(period), _) => run_time > period,
             (_, Some(window)) => {
-                run_time > window.period() && window.next < quorum.context.wall_clock.now()
+                run_time > window.period() && window.next < context.wall_clock.now()
             }
             _ => false,
         };
-        if is_overdue
-            && options.max_hold.is_none()
-            && let Some(left_out) = STUCK_LINES.may_log(name, "other holder")
-        {
+        if is_overdue && let Some(left_out) = STUCK_LINES.may_log(name, "other holder") {
             log!(warn,
                 name,
                 holder = %self.owner,
@@ -190,14 +189,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_observed_holders_have_a_bound() {
         let (locks, holders) = (LockManager::in_memory(), Holders::default());
-        let quorum = &locks.inner.quorum;
+        let context = &locks.inner.context;
         for key in 0..=MAX_KEYS {
             let holder = Holder {
                 owner: LockOwner((*b"a rival").into()),
                 remaining: None,
             };
-            let options = &locks.lock(key).options;
-            holders.observe(quorum, options, Some(holder), quorum.context.runtime.now());
+            let plan = locks.lock(key).plan();
+            holders.observe(context, &plan.policy(), Some(holder), context.runtime.now());
         }
         assert!((1..=MAX_KEYS).contains(&holders.seen.locked().len()));
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout_at;
 
 use crate::local_queue::{NextTurn, QueuePosition, Until};
-use crate::options::LockOptions;
+use crate::options::Policy;
 use crate::quorum::NotAcquired;
 use crate::runtime::Runtime;
 use crate::telemetry::{CALL_LINES, log};
@@ -19,9 +19,11 @@ use crate::telemetry::{CALL_LINES, log};
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns when a wait that starts at `now` should be logged. Returns `None` if the wait ends before then, or if the
-/// call is a job, which is expected to stand by.
-fn due(options: &LockOptions, until: Until, now: Instant) -> Option<Instant> {
-    let due = now.checked_add(LONG_WAIT).filter(|_| !options.is_job());
+/// call is expected to stand by.
+fn due(policy: &Policy<'_>, until: Until, now: Instant) -> Option<Instant> {
+    let due = now
+        .checked_add(LONG_WAIT)
+        .filter(|_| policy.standby.is_none());
     match until {
         Until::FirstAttempt => None,
         Until::Deadline(end) => due.filter(|due| *due < end),
@@ -33,15 +35,15 @@ fn due(options: &LockOptions, until: Until, now: Instant) -> Option<Instant> {
 pub(super) fn logged<F: Future>(
     mut work: Pin<&mut F>,
     runtime: &Runtime,
-    options: &LockOptions,
+    policy: &Policy<'_>,
     until: Until,
     started: Instant,
 ) -> impl Future<Output = F::Output> + Unpin {
-    let mut due = due(options, until, started);
+    let mut due = due(policy, until, started);
     poll_fn(move |context| {
         let poll = work.as_mut().poll(context);
         if poll.is_pending() && due.take_if(|due| *due <= runtime.now()).is_some() {
-            log(options.name);
+            log(policy.lock.name);
         }
         poll
     })
@@ -50,12 +52,12 @@ pub(super) fn logged<F: Future>(
 /// Waits for the turn in the local queue, with a timer that wakes the task so that [`logged`] can report a long wait.
 pub(super) fn turn(
     mut position: QueuePosition,
-    options: &LockOptions,
+    policy: &Policy<'_>,
     until: Until,
     now: Instant,
 ) -> impl Future<Output = Result<NextTurn, NotAcquired>> {
     // This is not an `async fn`, whose future would store all arguments and a second copy of `position`.
-    let due = due(options, until, now);
+    let due = due(policy, until, now);
     async move {
         if let Some(due) = due
             && let Ok(turn) = timeout_at(due.into(), &mut position).await

@@ -15,7 +15,7 @@ use super::{Grants, WaitingCaller};
 use crate::error::LockError;
 use crate::lease::{LeaseInner, TransactionSlot, current};
 use crate::local_queue::{Until, handover};
-use crate::options::LockOptions;
+use crate::options::Policy;
 use crate::quorum::NotAcquired;
 use crate::telemetry::{CALL_LINES, log};
 
@@ -29,16 +29,15 @@ const MAX_WAIT_WITH_LOCK: Duration = Duration::from_secs(1);
 pub(super) struct Enclosed(Arc<LeaseInner>);
 
 impl Enclosed {
-    pub(super) fn of(options: &LockOptions) -> Option<Self> {
-        let needs_slot = options.covers_transaction();
-        let enclosed = Self(needs_slot.then(current::innermost)??);
+    pub(super) fn of(policy: &Policy<'_>) -> Option<Self> {
+        let enclosed = Self(policy.needs_slot.then(current::innermost)??);
         enclosed.shared().is_some().then_some(enclosed)
     }
 
     /// Returns the lease of the function's last attribute, if this call comes from an earlier one. That lease is
     /// acquired first, so it keeps the transaction slot.
     fn last_attribute(&self) -> Option<&LeaseInner> {
-        let stacked = |lease: &&LeaseInner| lease.options.body.is_attribute();
+        let stacked = |lease: &&LeaseInner| lease.plan.body.is_attribute();
         self.0.chain().take_while(stacked).last()
     }
 
@@ -46,8 +45,8 @@ impl Enclosed {
     /// claims the lease's database row.
     fn shared(&self) -> Option<&LeaseInner> {
         let others = self.0.chain();
-        let others = others.skip_while(|lease| lease.options.body.is_attribute());
-        others.filter(|it| it.options.permits.is_none()).last()
+        let others = others.skip_while(|lease| lease.plan.body.is_attribute());
+        others.filter(|it| it.plan.lock.permits.is_none()).last()
     }
 }
 
@@ -84,7 +83,7 @@ impl WaitingCaller<'_> {
             drop(slot);
             let grants = self.queue_and_retry(attempts).await?;
             // Nothing renews the lock during this wait, so use at most a third of its TTL.
-            let limit = MAX_WAIT_WITH_LOCK.min(self.options.ttl / 3);
+            let limit = MAX_WAIT_WITH_LOCK.min(self.policy.lock.ttl / 3);
             if let Ok(slot) = timeout(limit, shared.gate().wait(true)).await {
                 break (grants, slot);
             }
@@ -106,15 +105,15 @@ impl WaitingCaller<'_> {
         shared: &LeaseInner,
         has_lock: bool,
     ) -> Result<TransactionSlot, LockError> {
-        let options = self.options;
+        let lock = self.policy.lock;
         let gate = shared.gate();
-        let limit = options.database_timeout();
-        let outer = shared.options.name;
+        let limit = lock.database_timeout();
+        let outer = shared.name();
         let shutdown = pin!(
             self.acquirer
                 .context
                 .lifecycle
-                .wait_until_closed(options.origin)
+                .wait_until_closed(lock.origin)
         );
         let waiting = pin!(gate.wait(has_lock));
         let mut waiting = select(waiting, shutdown);
@@ -124,14 +123,14 @@ impl WaitingCaller<'_> {
             let step = LONG_WAIT.min(limit.saturating_sub(stalled));
             match timeout(step, &mut waiting).await {
                 Ok(Either::Left((slot, _))) => return Ok(slot),
-                Ok(Either::Right(_)) => return Err(LockError::shutting_down(&options.first_key())),
+                Ok(Either::Right(_)) => return Err(LockError::shutting_down(&lock.key)),
                 Err(_) if gate.times_taken() == before => stalled += step,
                 Err(_) => stalled = Duration::ZERO,
             }
             if step == LONG_WAIT
-                && let Some(left_out) = CALL_LINES.may_log(options.name, "no turn")
+                && let Some(left_out) = CALL_LINES.may_log(lock.name, "no turn")
             {
-                let name = options.name;
+                let name = lock.name;
                 let fix = ADVICE;
                 // Users filter by target, so it does not follow the name of this module.
                 log!(warn,
@@ -148,7 +147,7 @@ impl WaitingCaller<'_> {
             "another transaction under `{outer}` has not ended in {limit:.0?}; use a longer `wait`, or {ADVICE}"
         );
         Err(LockError::RolledBack {
-            key: options.first_key(),
+            key: lock.key.clone(),
             reason: reason.into(),
         })
     }

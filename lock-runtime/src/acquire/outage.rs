@@ -104,13 +104,13 @@ impl WaitingCaller<'_> {
                 answered => return answered,
             },
         };
-        let name = self.options.name;
-        let ttl = self.options.ttl;
+        let name = self.policy.lock.name;
+        let ttl = self.policy.lock.ttl;
         self.metrics.without_redis();
         if let Some(left_out) = OUTAGE_LINES.may_log(name, "without redis") {
             log!(warn, name, error = %Redacted(&error), left_out, "call continues without Redis: the database is its lock");
         }
         let grant = |key| Grant::without_nodes(quorum, key, ttl).map_err(|_| error.clone().into());
-        self.options.keys.iter().map(grant).collect()
+        self.policy.lock.keys.iter().map(grant).collect()
     }
 }

@@ -71,14 +71,14 @@ impl ReleaseWatch {
     /// another caller holds it, and each attempt would wake all other waiting processes. Notifications are therefore
     /// ignored until the next attempt.
     ///
-    /// A job keeps watching however many processes wait, because its warnings rely on seeing the holder, and one
+    /// A standby keeps watching however many processes wait, because its warnings rely on seeing the holder, and one
     /// success ends the wait of all replicas.
     pub(super) async fn start(
         &mut self,
         quorum: &Quorum,
         key: &LockKey,
         had_votes: bool,
-        is_job: bool,
+        is_standby: bool,
     ) -> Observed {
         if self.crowd.polls_until().is_some() {
             return Observed::Unknown;
@@ -86,7 +86,7 @@ impl ReleaseWatch {
         let now = Instant::now();
         let waiter = self.waiter.get_or_insert_with(|| quorum.new_waiter());
         let watched = quorum.watch(key, waiter, None).await;
-        self.crowd.update(watched.as_ref().filter(|_| !is_job));
+        self.crowd.update(watched.as_ref().filter(|_| !is_standby));
         self.head_start = if watched.as_ref().is_some_and(|it| it.position.ahead > 0) {
             OLDEST_WAITER_HEAD_START
         } else {

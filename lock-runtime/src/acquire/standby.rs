@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::Acquirer;
 use crate::context::Origin;
 use crate::error::LockError;
-use crate::options::LockOptions;
+use crate::options::Policy;
 use crate::util::time::between;
 
 /// The minimum and maximum polling interval if the node does not send release notifications.
@@ -42,30 +42,30 @@ impl Acquirer {
     }
 
     /// Waits until a busy lock may have become free, by watching one node without requesting the lock.
-    pub(crate) async fn until_free(&self, options: &LockOptions) {
-        let key = options.first_key();
+    pub(crate) async fn until_free(&self, policy: &Policy<'_>) {
+        let key = &policy.lock.key;
         let waiter = self.quorum.new_waiter();
         // Poll several times per TTL, because a crashed holder is detected by seeing its lock approach expiry.
         let longest = WATCHED_POLL_INTERVAL
-            .min(options.ttl / 4)
+            .min(policy.lock.ttl / 4)
             .max(POLL_INTERVAL.0);
         let mut has_waited = false;
         let mut node = None;
         loop {
             let sent_at = self.context.runtime.now();
-            let Some(watched) = self.quorum.watch(&key, &waiter, node).await else {
+            let Some(watched) = self.quorum.watch(key, &waiter, node).await else {
                 break;
             };
             if watched.holder.is_none() && !has_waited && node.is_none() {
                 // The holder's key may be missing on this node until the next renewal, so watch a node that has it.
                 // Otherwise, each attempt would lock and release this node, and wake all other standbys.
-                node = self.quorum.node_of_holder(&key).await;
+                node = self.quorum.node_of_holder(key).await;
                 if node.is_some() {
                     continue;
                 }
             }
             self.holders
-                .observe(&self.quorum, options, watched.holder.clone(), sent_at);
+                .observe(&self.context, policy, watched.holder.clone(), sent_at);
             let Some(holder) = watched.holder else { break };
             let Some(left) = holder.remaining.filter(|left| *left <= self.max_ttl) else {
                 // A key that outlives `max_ttl` was probably written by another program, and the lock may be free on

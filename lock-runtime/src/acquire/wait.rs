@@ -72,7 +72,7 @@ async fn wait_before_retry(
     watch: &mut ReleaseWatch,
 ) -> Result<(), LockError> {
     let lifecycle = &caller.acquirer.context.lifecycle;
-    let origin = caller.options.origin;
+    let origin = caller.policy.lock.origin;
     let retry_at = watch.next_attempt();
     let is_crowded = watch.crowd.polls_one_node();
     let time = pin!(sleep_until(
@@ -87,7 +87,7 @@ async fn wait_before_retry(
     };
     watch.expects_contention = was_released || is_crowded;
     if !lifecycle.accepts(origin) {
-        return Err(LockError::shutting_down(&caller.options.first_key()));
+        return Err(LockError::shutting_down(&caller.policy.lock.key));
     }
     Ok(())
 }
@@ -131,9 +131,10 @@ mod tests {
 
     async fn wait(during_attempt: impl Fn(&LockManager)) -> Result<(), NotAcquired> {
         let locks = LockManager::in_memory();
+        let plan = locks.lock("k").plan();
         let caller = WaitingCaller {
             acquirer: &locks.inner.acquirer,
-            options: &locks.lock("k").options,
+            policy: &plan.policy(),
             metrics: &locks.inner.meters.of("test"),
             until: Until::Forever,
         };

@@ -11,7 +11,7 @@ use super::{Acquirer, Grants, WaitingCaller};
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Function, LocalQueue, NextTurn};
-use crate::options::LockOptions;
+use crate::options::Policy;
 use crate::quorum::{Grant, NotAcquired, Quorum, longest_attempt};
 use crate::telemetry::{CALL_LINES, log};
 use crate::util::opaque::Opaque;
@@ -36,15 +36,15 @@ impl WithoutRedis {
 impl Acquirer {
     /// Warns if a call with `redis = unused` and one that needs Redis both have a turn for `key`. Each call checks after
     /// it has recorded its own, so the later of the two finds the other.
-    pub(super) fn warn_of_shared_key(&self, options: &LockOptions, key: &LockKey) {
-        let (name, unused) = if options.redis_is_unused() {
+    pub(super) fn warn_of_shared_key(&self, policy: &Policy<'_>, key: &LockKey) {
+        let (name, unused) = if policy.lock.redis_is_unused() {
             match self.queue.function_with_turn(key) {
-                Some(other) if !other.locks_rows => (other.name, options.name),
+                Some(other) if !other.locks_rows => (other.name, policy.lock.name),
                 _ => return,
             }
-        } else if !options.locks_rows() && self.without_redis.is_used.load(Relaxed) {
+        } else if !policy.locks_rows && self.without_redis.is_used.load(Relaxed) {
             match self.without_redis.queue.function_with_turn(key) {
-                Some(other) => (options.name, other.name),
+                Some(other) => (policy.lock.name, other.name),
                 None => return,
             }
         } else {
@@ -66,8 +66,8 @@ impl Acquirer {
 impl WaitingCaller<'_> {
     pub(super) fn function(&self) -> Function {
         Function {
-            name: self.options.name,
-            locks_rows: self.options.locks_rows(),
+            name: self.policy.lock.name,
+            locks_rows: self.policy.locks_rows,
         }
     }
 
@@ -78,17 +78,18 @@ impl WaitingCaller<'_> {
 
         let mut grants = Grants::new();
         for NextTurn { turn, .. } in self.wait_for_turns(PerKey::new()).await? {
-            let grant =
-                Grant::without_nodes(quorum, turn.key(), self.options.ttl).map_err(|error| {
+            let grant = Grant::without_nodes(quorum, turn.key(), self.policy.lock.ttl).map_err(
+                |error| {
                     let reason = format!("cannot create a random owner: {error}");
                     LockError::no_quorum(turn.key(), reason, Vec::new())
-                })?;
+                },
+            )?;
             grants.push((turn, grant));
         }
 
         // A shutdown waits for the grants that exist when it starts, so check for one only now.
-        if !quorum.context.lifecycle.accepts(self.options.origin) {
-            return Err(LockError::shutting_down(&self.options.first_key()).into());
+        if !quorum.context.lifecycle.accepts(self.policy.lock.origin) {
+            return Err(LockError::shutting_down(&self.policy.lock.key).into());
         }
         Ok(grants)
     }

@@ -17,7 +17,7 @@ use crate::database::health::{PoolId, SLOW_FAILURE};
 use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::{LockOptions, Storage};
+use crate::options::{Plan, Storage};
 
 /// Reports to the manager whether a call's pool responds. Dropping it during a request counts as a failure, because
 /// clients often time out before the pool does.
@@ -47,9 +47,9 @@ impl PoolMonitor {
 
     /// Returns whether the call should release its lock and wait for an unreachable pool. Jobs are exempt because they
     /// have their own outage handling, and a lock with `hold_at_least` cannot be released early.
-    pub(super) fn needs_probe(&self, options: &LockOptions) -> bool {
-        !options.is_job()
-            && options.hold_at_least().is_zero()
+    pub(super) fn needs_probe(&self, plan: &Plan) -> bool {
+        !plan.is_job()
+            && plan.lock.hold_at_least.is_zero()
             && self.manager.pools.is_unreachable(self.pool)
     }
 
@@ -61,19 +61,19 @@ impl PoolMonitor {
     async fn probe(
         &self,
         outcome: &impl Outcome,
-        options: &LockOptions,
+        plan: &Plan,
         retry_for: Duration,
     ) -> Result<(), LockError> {
         let quorum = &self.manager.quorum;
-        let key = options.first_key();
-        let _reserved = quorum.reserve_capacity(&options.keys)?;
+        let key = plan.lock.key.clone();
+        let _reserved = quorum.reserve_capacity(&plan.lock.keys)?;
         let began = quorum.context.runtime.now();
         loop {
             let requested = quorum.context.runtime.now();
-            let shutdown = pin!(quorum.context.lifecycle.wait_until_closed(options.origin));
+            let shutdown = pin!(quorum.context.lifecycle.wait_until_closed(plan.lock.origin));
             let left = retry_for.saturating_sub(quorum.context.runtime.since(began));
-            let mut limits = Limits::of(&quorum.context, options);
-            limits.max_wait = limits.max_wait.min(left.saturating_add(options.ttl));
+            let mut limits = Limits::of(&quorum.context, plan);
+            limits.max_wait = limits.max_wait.min(left.saturating_add(plan.lock.ttl));
             let probe = pin!(outcome.probe(limits, &key));
             let Either::Right((probed, _)) = select(shutdown, probe).await else {
                 return Err(LockError::shutting_down(&key));
@@ -150,27 +150,29 @@ impl Guard {
         let whole_wait = retry.options.wait;
         let wait_left = || Some(whole_wait?.saturating_sub(quorum.context.runtime.since(began)));
         // The database can fail again while the call waits for its lock.
-        while monitor.needs_probe(&retry.options) {
-            let options = self.lease().inner().options.clone();
+        while monitor.needs_probe(&self.lease().inner().plan) {
+            let plan = self.lease().inner().plan.clone();
             self.release(false).await;
-            let mut retry_for = wait_left().unwrap_or_else(|| options.database_timeout());
-            if options.origin == Origin::Running {
+            let mut retry_for = wait_left().unwrap_or_else(|| plan.lock.database_timeout());
+            if plan.lock.origin == Origin::Running {
                 // The enclosing function keeps its lock meanwhile, which blocks the healthy replicas.
-                retry_for = retry_for.min(options.ttl);
+                retry_for = retry_for.min(plan.lock.ttl);
             }
-            if let Err(error) = monitor.probe(outcome, &options, retry_for).await {
-                self.report_error(&monitor.manager.meters.of(options.name), &error);
+            if let Err(error) = monitor.probe(outcome, &plan, retry_for).await {
+                self.report_error(&monitor.manager.meters.of(plan.lock.name), &error);
                 return Err(NotRun::Error(error));
             }
             retry.options.wait = wait_left();
             let lease = self.span.around(pin!(start::lease(&retry, wait))).await;
             let lease = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
-            self.lease = Some(lease.map_err(|error| match NotRun::new(error, &options) {
-                NotRun::Error(error) => {
-                    NotRun::Error(error.with_elapsed(quorum.context.runtime.since(began)))
-                }
-                stored @ NotRun::Stored(_) => stored,
-            })?);
+            self.lease = Some(
+                lease.map_err(|error| match NotRun::new(error, &retry.options) {
+                    NotRun::Error(error) => {
+                        NotRun::Error(error.with_elapsed(quorum.context.runtime.since(began)))
+                    }
+                    stored @ NotRun::Stored(_) => stored,
+                })?,
+            );
             if retry.options.wait.is_some_and(|left| left.is_zero()) {
                 break;
             }

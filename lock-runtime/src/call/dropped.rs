@@ -36,7 +36,7 @@ impl Guard {
             {
                 log!(
                     warn,
-                    name = lease.options.name,
+                    name = lease.name(),
                     left_out,
                     "function cancelled halfway, because its caller was dropped, as after a disconnect or a timeout; to finish it, use the middleware in docs/recipes/disconnects.md or `on_cancel = finish`; if it may be cut off, add `on_cancel = stop`"
                 );
@@ -52,7 +52,7 @@ fn was_spared_by_shutdown(lease: &LeaseInner) -> bool {
 }
 
 fn log_end_after_shutdown(lease: &LeaseInner) {
-    let name = lease.options.name;
+    let name = lease.name();
     if let Some(left_out) = CALL_LINES.may_log(name, "outlasted the grace period") {
         log_or_print!(
             error,
@@ -66,17 +66,17 @@ fn log_end_after_shutdown(lease: &LeaseInner) {
 /// Whether a cancelled body needs a warning, because the program has not chosen that, and no other line explains it.
 fn is_unexpected(lease: &LeaseInner) -> bool {
     let has_default = matches!(
-        lease.options.on_cancel,
+        lease.plan.on_cancel,
         OnCancel::StopByDefault | OnCancel::Handler
     );
     // A function around this one that is ending too speaks for both.
     let is_covered = |outer: &LeaseInner| {
-        outer.options.on_cancel != OnCancel::StopInBuilder && outer.run.ended.get().is_some()
+        outer.plan.on_cancel != OnCancel::StopInBuilder && outer.run.ended.get().is_some()
     };
     let is_explained = |lease: &LeaseInner| {
         lease.left().is_err()
             || lease.context().lifecycle.is_stopped()
-            || lease.options.role == Role::Leader && lease.is_shutting_down()
+            || lease.plan.role == Role::Leader && lease.is_shutting_down()
             || lease.run.lost_its_repeat.load(Ordering::Acquire)
     };
     has_default
@@ -95,7 +95,7 @@ fn has_running_runtime() -> bool {
 
 /// Throttles a line. If it is suppressed, makes sure that the number of such lines follows.
 fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
-    let left_out = DROPPED_CALLER_LINES.may_log(lease.options.name, event);
+    let left_out = DROPPED_CALLER_LINES.may_log(lease.name(), event);
     if left_out.is_none() && lease.context().log_timer.start() {
         let quorum = Arc::downgrade(&lease.quorum);
         lease.context().runtime.spawn(async move {
@@ -135,7 +135,7 @@ pub(super) fn report_runtime_end(lease: &LeaseInner) {
         }
     }
     lease.context().counters.failed_without_caller.add();
-    let name = lease.options.name;
+    let name = lease.name();
     if !has_shut_down && let Some(left_out) = CALL_LINES.may_log(name, "runtime ended") {
         log_or_print!(
             error,
@@ -153,7 +153,7 @@ pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, err
         return;
     }
     lease.context().counters.failed_without_caller.add();
-    let name = lease.options.name;
+    let name = lease.name();
     let has_timed_out = lease.run.ended.get().map(|end| end.body) == Some(BodyEnd::Cancelled);
     let outcome = if has_timed_out {
         "timed_out"
@@ -161,7 +161,7 @@ pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, err
         ended.label()
     };
     if let Some(left_out) = may_log(lease, outcome) {
-        let error = without_keys(error.unwrap_or("unknown"), &lease.options.keys);
+        let error = without_keys(error.unwrap_or("unknown"), &lease.plan.lock.keys);
         log_or_print!(
             error,
             name,

@@ -11,6 +11,7 @@ use std::{fmt, mem, thread};
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, pending, select};
+use tokio::runtime::Handle;
 
 use super::Guard;
 use super::abandoned::{Abandoned, Bound};
@@ -176,7 +177,7 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> Drop for HandlerRun<'_,
         if body.is_none() || self.is_nested || thread::panicking() {
             return;
         }
-        if guard.request.options.callers_runtime().is_ok()
+        if Handle::try_current().is_ok()
             && let Some(body) = body.take().and_then(|mut body| body.0.take())
         {
             let empty = Guard::new(guard.request.clone());
@@ -197,7 +198,7 @@ impl Guard {
     {
         let lease = self.lease().shared();
         let limit = async move {
-            if lease.options.max_hold().is_some() {
+            if lease.plan.lock.max_hold.is_some() {
                 pending::<()>().await;
             }
             let timer = pin!(async { tokio::time::sleep(LIMIT).await });

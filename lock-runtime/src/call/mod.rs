@@ -135,7 +135,7 @@ impl Guard {
             }
             let mut monitor = PoolMonitor::of(&self.request, &outcome);
             if let Some(monitor) = &mut monitor {
-                if monitor.needs_probe(&self.request.options) {
+                if monitor.needs_probe(&self.lease().inner().plan) {
                     let waiting = Box::pin(self.wait_for_database(&outcome, monitor, &mut wait));
                     if let Err(not_run) = waiting.await {
                         break 'not_run not_run;
@@ -179,8 +179,10 @@ impl Guard {
             // between committing and deleting it.
             Box::pin(self.release(matches!(not_run, NotRun::Stored(_)))).await;
         }
+        let options = &self.request.options;
+        let (name, hash) = (options.name, options.request_hash());
         let replayed = match not_run {
-            NotRun::Stored(content) => replay.read(&self.request.options, &content),
+            NotRun::Stored(content) => replay.read(name, options.first_key(), hash, &content),
             NotRun::Error(error) => Err(error),
         };
         self.report_replay(replayed.as_ref().err());
@@ -191,7 +193,7 @@ impl Guard {
     /// `wait`.
     fn add_earlier_wait(&self, busy: LockError) -> LockError {
         let whole = self.request.options.wait.unwrap_or_default();
-        let left = self.lease().inner().options.wait.unwrap_or_default();
+        let left = self.lease().inner().plan.lock.wait.unwrap_or_default();
         let elapsed = busy.elapsed().saturating_add(whole.saturating_sub(left));
         busy.with_elapsed(elapsed)
     }
@@ -258,7 +260,7 @@ impl Guard {
         };
         let chosen = self.end_shielded(store, ended).await?;
         // If another run's result was stored instead but is unreadable, return this body's value rather than an error.
-        let other = chosen.and_then(|chosen| value.output(&lease.options, &chosen));
+        let other = chosen.and_then(|chosen| value.output(&lease.plan, &chosen));
         Ok(Ran {
             is_fresh: other.is_none(),
             output: other.map_or(output, Ok)?,

@@ -17,9 +17,9 @@ pub(super) fn begin(manager: &ManagerInner, options: &LockOptions) {
     }
     let key = options.first_key().as_str().to_owned();
     let enclosing = current::all();
-    let enclosing = enclosing.iter().rev().map(|lease| &lease.inner().options);
+    let enclosing = enclosing.iter().rev().map(|lease| &lease.inner().plan);
     let mut observed = log.locked();
-    if enclosing.clone().any(|outer| outer.remember.is_some()) {
+    if enclosing.clone().any(|outer| outer.stored().is_some()) {
         observed.inner.insert(key);
         return;
     }
@@ -32,8 +32,8 @@ pub(super) fn begin(manager: &ManagerInner, options: &LockOptions) {
 
     // The function's other attributes count too, and are a job's only way to take more locks.
     let stacked = enclosing.take_while(|outer| outer.body != Body::Code);
-    let stacked = stacked.filter(|outer| outer.permits.is_none());
-    let keys = stacked.chain([options]).flat_map(|it| &it.keys);
+    let stacked = stacked.filter(|outer| outer.lock.permits.is_none());
+    let keys = stacked.flat_map(|it| &it.lock.keys).chain(&options.keys);
     let keys = keys.map(|it| it.as_str().to_owned());
     call.locks.extend(keys.filter(|it| *it != key));
 }

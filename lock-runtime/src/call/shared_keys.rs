@@ -3,7 +3,7 @@
 use crate::error::LockError;
 use crate::manager::ManagerInner;
 use crate::node::is_alias;
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::telemetry::{SETTING_LINES, log};
 use crate::util::mutex::Locked;
 
@@ -13,17 +13,21 @@ const MAX_KEYS: usize = 1024;
 /// Checks a job, or a call with `remember` or `fenced`, for a key of the form `{L}`, which shares its stored values
 /// with the key `L`. Their Redis keys cannot change, because they name stored data. Fails if the braces came from
 /// an argument in the attribute's key template, and otherwise warns.
-pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Result<(), LockError> {
-    if !(options.is_job() || options.remember.is_some() || options.fenced) {
+pub(super) fn check_braces(
+    manager: &ManagerInner,
+    plan: &Plan,
+    is_from_data: bool,
+) -> Result<(), LockError> {
+    if !(plan.is_job() || plan.stored().is_some() || plan.lock.fenced) {
         return Ok(());
     }
-    let name = options.name;
+    let name = plan.lock.name;
     let prefix = &manager.context.prefix;
-    let mut all = options.keys.iter();
+    let mut all = plan.lock.keys.iter();
     let Some(key) = all.find(|key| is_alias(key.as_str(), prefix)) else {
         return Ok(());
     };
-    if options.has_braces_from_data {
+    if is_from_data {
         let reason = "an argument has put it in braces, so it would get the values of another key; \
                       remove them, or begin the template with text";
         return Err(LockError::invalid_key(key, reason));
@@ -40,17 +44,17 @@ pub(super) fn check_braces(manager: &ManagerInner, options: &LockOptions) -> Res
 
 /// Warns if another function with `remember` has used the same key. The registry cannot see a key from a constant or
 /// the builder API.
-pub(super) fn check_functions(manager: &ManagerInner, options: &LockOptions) {
-    if options.remember.is_none() {
+pub(super) fn check_functions(manager: &ManagerInner, plan: &Plan) {
+    if plan.stored().is_none() {
         return;
     }
-    let name = options.name;
+    let name = plan.lock.name;
     let other = {
         let mut names = manager.remember_key_users.locked();
         if names.len() >= MAX_KEYS {
             names.clear();
         }
-        names.insert(options.first_key().digest(), name)
+        names.insert(plan.lock.key.digest(), name)
     };
     if let Some(other) = other.filter(|other| *other != name)
         && SETTING_LINES.may_log(name, "shared result").is_some()

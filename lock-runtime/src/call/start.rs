@@ -1,6 +1,7 @@
 //! The first step of a call: checks its options, and acquires its lock.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::report::{Wait, log_acquisition, report_unreturned};
 use super::{replay_log, shared_keys};
@@ -11,7 +12,7 @@ use crate::jobs;
 use crate::jobs::repeat::feedback::Reports;
 use crate::lease::{Lease, current};
 use crate::manager::{LockRequest, ManagerInner};
-use crate::options::{LockOptions, Role, Storage};
+use crate::options::{LockOptions, Plan, RedisUse, Role, Storage, Work};
 use crate::quorum::{NotAcquired, Schedule};
 use crate::telemetry::{self, AcquisitionOutcome};
 
@@ -66,28 +67,28 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
             wait.began
                 .get_or_insert_with(|| manager.context.runtime.now());
         }
-        if request.options.redis_is_optional() && !request.options.redis_is_unused() {
+        if request.options.redis == RedisUse::Optional {
             metrics.init_without_redis_counter();
         }
         if request.options.remember.is_some() {
             metrics.init_result_counters();
         } else if request.options.is_job() {
             metrics.job(request.options.schedule.and_then(Schedule::period));
-            let checked = check(&manager, request.options.clone());
+            let checked = check(&manager, &request.options);
             let job = jobs::call::acquire(&manager, checked, &metrics, attempts);
             break 'call Box::pin(job).await;
         }
-        let options = match check(&manager, request.options.clone()) {
-            Ok(options) => options,
+        let plan = match check(&manager, &request.options) {
+            Ok(plan) => plan,
             Err(error) => break 'call Err(error.into()),
         };
         if request.options.role == Role::AroundJob {
-            let around = jobs::call::acquire_around(&manager, options, &metrics, attempts);
+            let around = jobs::call::acquire_around(&manager, plan, &metrics, attempts);
             break 'call Box::pin(around).await;
         }
         manager
             .acquirer
-            .acquire_lease(options, &metrics, attempts)
+            .acquire_lease(plan, &metrics, attempts)
             .await
     };
     log_acquisition(request.options.name, &lease, wait.attempts);
@@ -102,46 +103,46 @@ pub(super) async fn lease(request: &LockRequest, wait: &mut Wait) -> Result<Leas
 }
 
 /// Applies the defaults to `options`, and validates the call without contacting a node.
-fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions, LockError> {
+fn check(manager: &ManagerInner, options: &LockOptions) -> Result<Plan, LockError> {
     let (context, quorum) = (&manager.context, &manager.quorum);
     if context.runtime.was_forked() {
         return Err(LockError::no_manager(
             "this process was forked after its lock manager was built; build the manager after the fork",
         ));
     }
-    options.choose_ttl(manager.max_ttl, |it| {
-        it.start_window_length(&context.wall_clock)
-    });
-    let mut options = options.checked(manager.max_ttl)?;
-    if context.risks.has_no_redis && !options.locks_rows() {
+    let mut plan = manager.validate(options)?;
+    if context.risks.has_no_redis && !plan.locks_rows() {
         return Err(LockError::NotConfigured {
             reason: NEEDS_REDIS.into(),
         });
     }
     // Make the job due only after validation, so that tests get the same defaults and errors as production.
-    if let Some(TestMode::AllJobsDue | TestMode::Replay(_)) = context.test_mode {
-        options.make_always_due();
+    if let Some(TestMode::AllJobsDue | TestMode::Replay(_)) = context.test_mode
+        && let Work::Job(job) = &mut plan.work
+        && let Some(timetable) = &mut job.timetable
+    {
+        timetable.catch_up = Duration::MAX;
     }
     if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {
-        options.origin = Origin::Running;
+        plan.lock.origin = Origin::Running;
     }
-    for key in &options.keys {
+    for key in &plan.lock.keys {
         if let Some(reason) = quorum.reserved(key) {
             return Err(LockError::invalid_key(key, reason));
         }
         if let Some(lease) = current::find(|lease| lease.inner().holds(quorum, key)) {
             return Err(LockError::AlreadyHeld {
                 key: key.clone(),
-                by: lease.inner().options.name,
+                by: lease.inner().name(),
             });
         }
     }
     // A lock taken inside a transaction would be released before the commit. That is only allowed for a semaphore
     // permit, which protects no data.
     if options.permits.is_none()
-        && let Some(outer) = current::find(|lease| lease.inner().options.has_transaction())
+        && let Some(outer) = current::find(|lease| lease.inner().plan.has_transaction())
     {
-        let outer = &outer.inner().options;
+        let outer = &outer.inner().plan;
         let fix = if options.is_once_per() {
             "call this function outside of that one, or move their shared SQL to a helper that takes `tx`"
         } else if outer.is_once_per() {
@@ -151,13 +152,13 @@ fn check(manager: &ManagerInner, mut options: LockOptions) -> Result<LockOptions
         };
         let reason = format!(
             "it would end before the transaction of `{}` commits; {fix}",
-            outer.name
+            outer.lock.name
         );
-        return Err(LockError::invalid_call(&options.first_key(), reason));
+        return Err(LockError::invalid_call(&plan.lock.key, reason));
     }
     #[cfg(feature = "macros")]
-    super::abandoned::check(manager, &options)?;
-    shared_keys::check_braces(manager, &options)?;
-    shared_keys::check_functions(manager, &options);
-    Ok(options)
+    super::abandoned::check(manager, options, &plan.lock.key)?;
+    shared_keys::check_braces(manager, &plan, options.has_braces_from_data)?;
+    shared_keys::check_functions(manager, &plan);
+    Ok(plan)
 }

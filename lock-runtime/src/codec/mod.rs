@@ -14,9 +14,10 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::call::outcome::{Encode, Json, Replay};
 use crate::error::{LockError, Redacted};
+use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::node::{Content, Kind};
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::telemetry::{CALL_LINES, log, log_or_print};
 use crate::util::fmt::{Escaped, shortened};
 use leaves::{difference, is_err};
@@ -96,7 +97,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
     }
 
     fn encode(&self, value: &W, lease: &LeaseInner) -> Json {
-        let (name, value) = (lease.options.name, (self.view)(value));
+        let (name, value) = (lease.name(), (self.view)(value));
         let limit = lease.quorum.reserved_memory.max_result_size;
         let write = || {
             let json = self.to_json(value).map_err(|_| "it cannot be written as JSON, for example because a map's keys are not strings")?;
@@ -116,7 +117,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
             })?;
             let decoded = (self.view)(&decoded);
             if let Some(reason) = round_trip::change(value, decoded, self.is_same_variant) {
-                if lease.options.has_transaction() {
+                if lease.plan.has_transaction() {
                     return Err(reason);
                 }
                 // The work is done, so a retry must not repeat it.
@@ -184,10 +185,14 @@ impl<W, T> Replay for Codec<W, T> {
     /// Decodes a stored result. Fails with `Unreadable` if it has no usable value, or with `Conflict` if it belongs to
     /// a different request. Request hashes are only compared if both calls have one, so a rolling deployment can add
     /// `request`.
-    fn read(&self, options: &LockOptions, content: &Content) -> Result<W, LockError> {
-        let name = options.name;
-        let key = options.first_key();
-        let hashes = options.request_hash().zip(content.request_hash.as_deref());
+    fn read(
+        &self,
+        name: &'static str,
+        key: LockKey,
+        request_hash: Option<&[u8]>,
+        content: &Content,
+    ) -> Result<W, LockError> {
+        let hashes = request_hash.zip(content.request_hash.as_deref());
         if hashes.is_some_and(|(own, stored)| own != stored) {
             return Err(LockError::Conflict { key });
         }
@@ -218,8 +223,10 @@ impl<W, T, E> Encode<Result<W, E>> for Codec<W, T> {
         Some((self.encode)(self, output.as_ref().ok()?, lease))
     }
 
-    fn output(&self, options: &LockOptions, content: &Content) -> Option<Result<W, E>> {
-        self.read(options, content).ok().map(Ok)
+    fn output(&self, plan: &Plan, content: &Content) -> Option<Result<W, E>> {
+        let (name, key) = (plan.lock.name, plan.lock.key.clone());
+        let value = self.read(name, key, plan.request_hash(), content);
+        value.ok().map(Ok)
     }
 }
 

@@ -26,13 +26,13 @@ pub(crate) async fn claim<D: Database>(
     isolation: Option<Isolation>,
     lease: &LeaseInner,
 ) -> Result<Claimed<D::Session>, LockError> {
-    let mut limits = Limits::of(lease.context(), &lease.options);
+    let mut limits = Limits::of(lease.context(), &lease.plan);
     // Do not report `Busy` under an enclosing lock. The locked row may belong to that lock, and then its holder is not
     // doing this call's work.
     limits
         .busy_after
         .take_if(|_| lease.exclusive_chain().nth(1).is_some());
-    let key = lease.options.first_key();
+    let key = lease.key().clone();
     let claim = Claim {
         lease,
         isolation,
@@ -83,28 +83,28 @@ impl FirstStatements for Claim<'_> {
         table: &mut TableLock,
         row_wait: RowWait,
     ) -> Result<Self::Found, DatabaseError> {
-        let options = &self.lease.options;
+        let plan = &self.lease.plan;
         let dialect = session.dialect();
-        let keeps_rows_locked = options.locks_rows() && dialect == Dialect::Postgres;
+        let keeps_rows_locked = plan.locks_rows() && dialect == Dialect::Postgres;
         let mut rows = Rows::of(self.lease)?;
-        sweep(session, options.name, rows.count()).await?;
+        sweep(session, plan.lock.name, rows.count()).await?;
         let begun = if keeps_rows_locked {
             let script = Dialect::begin_claim_and_body(self.isolation, row_wait);
             self.client_check
                 .run(script, |sql| session.begin(sql))
                 .await
         } else {
-            session.begin(dialect.begin_claim(options.ttl)).await
+            session.begin(dialect.begin_claim(plan.lock.ttl)).await
         };
         begun.map_err(as_read_only)?;
         standby::check(session).await?;
         table.check(session).await?;
 
-        let held_for = keeps_rows_locked.then_some(options.ttl);
+        let held_for = keeps_rows_locked.then_some(plan.lock.ttl);
         let response = rows.claim(session, held_for).await?;
         let (now, response) = split_number(&response).unwrap_or_default();
-        let stored = Stored::parse(response).filter(|_| receipt::is_written(options));
-        let done = stored.map_or(Ok(None), |stored| stored.check_done(options));
+        let stored = Stored::parse(response).filter(|_| receipt::is_written(plan));
+        let done = stored.map_or(Ok(None), |stored| stored.check_done(plan));
         let done = check_ticks(self.lease, now, done).transpose();
         if let (None, Some(begin), false) =
             (&done, dialect.begin_body(self.isolation), keeps_rows_locked)
@@ -113,7 +113,7 @@ impl FirstStatements for Claim<'_> {
                 .run(begin, |sql| session.commit_and_begin(sql))
                 .await?;
         }
-        if done.is_none() && options.decline_prefix().is_some() {
+        if done.is_none() && plan.decline_prefix().is_some() {
             decline::prepare(session).await?;
         }
         Ok((rows, done))

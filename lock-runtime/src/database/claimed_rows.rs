@@ -51,9 +51,9 @@ impl Rows {
                 .exclusive_chain()
                 .flat_map(LeaseInner::prefixed_keys)
                 .collect(),
-            own_key: lease.options.first_key().prefixed(&lease.context().prefix),
+            own_key: lease.key().prefixed(&lease.context().prefix),
             owner: lease.context().new_owner().map_err(failed)?,
-            record_ttl: receipt::ttl(&lease.options),
+            record_ttl: receipt::ttl(&lease.plan),
             table: Vec::new(),
         })
     }

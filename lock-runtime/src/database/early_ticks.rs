@@ -21,9 +21,9 @@ pub(super) fn check_ticks(
     now: u64,
     done: Result<Option<Done>, LockError>,
 ) -> Result<Option<Done>, LockError> {
-    let Some(due) = lease.options.schedule.and_then(Schedule::due) else {
+    let Some(due) = lease.plan.schedule().and_then(Schedule::due) else {
         if let Ok(Some(Done::Run(run))) = &done {
-            check_unit(&lease.options, run)?;
+            check_unit(&lease.plan, run)?;
         }
         return done;
     };
@@ -47,7 +47,7 @@ pub(super) fn check_ticks(
         return done;
     };
     Err(LockError::InvalidTick {
-        key: lease.options.first_key(),
+        key: lease.key().clone(),
         reason: reason.into(),
     })
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{DatabaseError, Session};
 use crate::context::Context;
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::util::random::random;
 
 const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,13 +28,13 @@ pub struct Limits<'a> {
 }
 
 impl<'a> Limits<'a> {
-    pub(crate) fn of(context: &'a Arc<Context>, options: &LockOptions) -> Self {
-        let wait = options.wait.unwrap_or(Duration::MAX);
+    pub(crate) fn of(context: &'a Arc<Context>, plan: &Plan) -> Self {
+        let wait = plan.lock.wait.unwrap_or(Duration::MAX);
         Self {
             context,
-            ttl: options.ttl,
-            max_wait: options.database_timeout(),
-            busy_after: options.locks_rows().then_some(wait),
+            ttl: plan.lock.ttl,
+            max_wait: plan.lock.database_timeout(),
+            busy_after: plan.locks_rows().then_some(wait),
         }
     }
 

@@ -14,7 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::quorum::Schedule;
 use crate::token::LockOwner;
 use crate::util::random::random;
@@ -58,10 +58,10 @@ impl Mark {
     }
 
     /// Returns the error for a call that finds this marker: `Conflict` if its request differs, and otherwise `InDoubt`.
-    pub(super) fn refusal(&self, options: &LockOptions) -> LockError {
-        let key = options.first_key();
+    pub(super) fn refusal(&self, plan: &Plan) -> LockError {
+        let key = plan.lock.key.clone();
         let age = self.age;
-        match options.request_hash().zip(self.request_hash.as_deref()) {
+        match plan.request_hash().zip(self.request_hash.as_deref()) {
             Some((own, marked)) if own != marked => LockError::Conflict { key },
             _ => LockError::InDoubt { key, age },
         }
@@ -69,9 +69,9 @@ impl Mark {
 }
 
 /// Returns the tick of a `cron` or `tick` job and the TTL of its idempotency record, or `None` for any other call.
-fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
-    let schedule = options
-        .schedule
+fn tick(plan: &Plan) -> Option<(u64, Duration)> {
+    let schedule = plan
+        .schedule()
         .filter(|schedule| schedule.period().is_none())?;
     let job = schedule.job();
     let is_time = schedule.due().is_some();
@@ -86,34 +86,30 @@ fn tick(options: &LockOptions) -> Option<(u64, Duration)> {
 }
 
 /// Returns whether this call's commit writes an idempotency record.
-pub(crate) fn is_written(options: &LockOptions) -> bool {
-    tick(options).is_some() || options.remember.is_some()
+pub(crate) fn is_written(plan: &Plan) -> bool {
+    tick(plan).is_some() || plan.stored().is_some()
 }
 
 /// Returns how long this call's idempotency record is kept.
-pub(super) fn ttl(options: &LockOptions) -> Duration {
-    tick(options).map_or(options.result_ttl(), |(_, ttl)| ttl)
+pub(super) fn ttl(plan: &Plan) -> Duration {
+    tick(plan).map_or(plan.result_ttl(), |(_, ttl)| ttl)
 }
 
 /// Returns the encoded idempotency record for a call, and its TTL. The record is empty if the call writes none, which
 /// leaves the row's existing record unchanged.
-pub(super) fn encode(
-    options: &LockOptions,
-    owner: &[u8],
-    json: Option<Vec<u8>>,
-) -> (Vec<u8>, Duration) {
-    if let Some((tick, ttl)) = tick(options) {
-        let sign = if options.cron.is_some() { "+" } else { "" };
+pub(super) fn encode(plan: &Plan, owner: &[u8], json: Option<Vec<u8>>) -> (Vec<u8>, Duration) {
+    if let Some((tick, ttl)) = tick(plan) {
+        let sign = if plan.timetable().is_some() { "+" } else { "" };
         let head = format!("1 run {tick} {sign}{} ", ttl.as_millis());
         return ([head.as_bytes(), owner].concat(), ttl);
     }
-    let result = json.map(|json| result(options, &Ok(json)));
-    (result.unwrap_or_default(), options.result_ttl())
+    let result = json.map(|json| result(plan, &Ok(json)));
+    (result.unwrap_or_default(), plan.result_ttl())
 }
 
 /// Encodes the idempotency record for a result: either its JSON, or the reason it cannot be stored.
-pub(crate) fn result(options: &LockOptions, json: &Result<Vec<u8>, String>) -> Vec<u8> {
-    let hash = options.request_hash().unwrap_or(b"-");
+pub(crate) fn result(plan: &Plan, json: &Result<Vec<u8>, String>) -> Vec<u8> {
+    let hash = plan.request_hash().unwrap_or(b"-");
     match json {
         Ok(json) => [b"1 result", hash, json].join(&b' '),
         Err(reason) => [b"1 novalue", hash, reason.as_bytes()].join(&b' '),
@@ -139,14 +135,14 @@ impl Stored {
 
     /// Returns `Some` if this record proves that a transaction's work is already done. Fails if the record is an
     /// in-doubt marker, is unreadable, or belongs to a different kind of function.
-    pub(super) fn check_done(&self, options: &LockOptions) -> Result<Option<Done>, LockError> {
-        match (self.read(), tick(options).map(|(tick, _)| tick)) {
+    pub(super) fn check_done(&self, plan: &Plan) -> Result<Option<Done>, LockError> {
+        match (self.read(), tick(plan).map(|(tick, _)| tick)) {
             (Some(Receipt::Done(Done::Run(run))), Some(tick)) => {
                 Ok((run.tick >= tick).then_some(Done::Run(run)))
             }
             (Some(Receipt::Done(result @ Done::Result(_))), None) => Ok(Some(result)),
-            (Some(Receipt::Mark(mark)), None) => Err(mark.refusal(options)),
-            _ => Err(unreadable(options)),
+            (Some(Receipt::Mark(mark)), None) => Err(mark.refusal(plan)),
+            _ => Err(unreadable(plan)),
         }
     }
 
@@ -193,9 +189,9 @@ impl Stored {
     }
 }
 
-pub(super) fn unreadable(options: &LockOptions) -> LockError {
+pub(super) fn unreadable(plan: &Plan) -> LockError {
     LockError::Unreadable {
-        key: options.first_key(),
+        key: plan.lock.key.clone(),
         reason: "its receipt in `lock_claims_v1` is from a later version or another kind of function, so the work has probably been done; \
                  deploy that version again, and clear the row with `lockctl --database` only after you have checked your books"
             .into(),

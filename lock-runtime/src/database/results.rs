@@ -29,7 +29,7 @@ use crate::context::Context;
 use crate::error::{LockError, Redacted};
 use crate::lease::{LeaseInner, MarkTable};
 use crate::node::Content;
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::quorum::Marks;
 use crate::telemetry::{CALL_LINES, log_or_print};
 use crate::token::LockOwner;
@@ -45,7 +45,7 @@ pub(crate) struct ResultRow<D> {
     database: D,
     context: Arc<Context>,
     late_writes: LateWrites,
-    options: LockOptions,
+    plan: Plan,
     /// The owner token of this call's in-doubt marker, set before the marker is written.
     owner: OnceLock<LockOwner>,
     /// The expiry of the in-doubt marker that this call wrote or pinned, which identifies that marker.
@@ -68,7 +68,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             database,
             context: Arc::clone(lease.context()),
             late_writes,
-            options: lease.options.clone(),
+            plan: lease.plan.clone(),
             owner: OnceLock::new(),
             mark_expiry: OnceLock::new(),
             is_in_sqlite: AtomicBool::new(false),
@@ -77,7 +77,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     }
 
     fn limits(&self) -> Limits<'_> {
-        Limits::of(&self.context, &self.options)
+        Limits::of(&self.context, &self.plan)
     }
 
     async fn lock<'a>(
@@ -85,13 +85,18 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         limits: Limits<'a>,
         sweep_name: Option<&'static str>,
     ) -> Result<(Row<'a, D::Session>, RowState), LockError> {
-        let row =
-            locked_row::lock(&self.database, limits, self.options.first_key(), sweep_name).await?;
+        let row = locked_row::lock(
+            &self.database,
+            limits,
+            self.plan.lock.key.clone(),
+            sweep_name,
+        )
+        .await?;
         let state = match row.found.as_ref().map(receipt::Stored::read) {
             None => RowState::Nothing,
             Some(Some(Receipt::Mark(mark))) => RowState::Mark(mark),
             Some(Some(Receipt::Done(Done::Result(result)))) => RowState::Result(result),
-            Some(_) => return Err(receipt::unreadable(&self.options)),
+            Some(_) => return Err(receipt::unreadable(&self.plan)),
         };
         Ok((row, state))
     }
@@ -99,18 +104,18 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     /// Returns the stored result, if any. Fails with `Conflict` if the row has an in-doubt marker for a different
     /// request, and with `InDoubt` if the body has no lease through which it could learn of the marker.
     pub(crate) async fn find_result(&self) -> Result<Option<Content>, LockError> {
-        let (row, state) = self.lock(self.limits(), Some(self.options.name)).await?;
+        let (row, state) = self.lock(self.limits(), Some(self.plan.lock.name)).await?;
         let is_in_sqlite = row.dialect() == Dialect::Sqlite;
         self.is_in_sqlite.store(is_in_sqlite, Ordering::Release);
         let refusal = match state {
             RowState::Result(result) => return row.commit().await.map(|()| Some(result)),
-            RowState::Mark(mark) => Some(mark.refusal(&self.options)),
+            RowState::Mark(mark) => Some(mark.refusal(&self.plan)),
             RowState::Nothing => None,
         };
         row.roll_back().await;
         match refusal {
             Some(conflict @ LockError::Conflict { .. }) => Err(conflict),
-            Some(doubt) if self.options.hides_lease => Err(doubt),
+            Some(doubt) if !self.plan.can_write_mark() => Err(doubt),
             _ => Ok(None),
         }
     }
@@ -138,7 +143,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         runtime.spawn(async move {
             let write = |limits| self.write(limits, &text, true);
             let stored = self.retry(BACKGROUND_RETRY_TIMEOUT, write).await;
-            let name = self.options.name;
+            let name = self.plan.lock.name;
             if let Err(error) = stored
                 && let Some(left_out) = CALL_LINES.may_log(name, "not stored later")
             {
@@ -174,10 +179,10 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             }
             RowState::Mark(mark) if self.mark_expiry.get().is_none() => {
                 row.roll_back().await;
-                return Err(mark.refusal(&self.options));
+                return Err(mark.refusal(&self.plan));
             }
             _ => {
-                row.replace(text, self.options.result_ttl()).await?;
+                row.replace(text, self.plan.result_ttl()).await?;
                 None
             }
         };
@@ -221,8 +226,8 @@ impl<D: Database + Send + 'static> ResultRow<D> {
 
     /// Passes the point of no return by writing an in-doubt marker. Fails if the key already has a marker or a result.
     async fn pass_point_of_no_return(&self, lease: &LeaseInner) -> Result<(), LockError> {
-        let key = self.options.first_key();
-        let ttl = self.options.result_ttl();
+        let key = self.plan.lock.key.clone();
+        let ttl = self.plan.result_ttl();
         let marks = lease.earlier_marks()?;
         let in_redis = marks.read_age(&|| lease.check_valid()).await?;
         if in_redis.is_some() {
@@ -253,11 +258,11 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                     |_| LockError::no_quorum(&key, "cannot create a random owner", Vec::new());
                 let owner = self.context.new_owner().map_err(no_owner)?;
                 mark.owner = Some(self.owner.get_or_init(|| owner).clone());
-                mark.request_hash = self.options.request_hash().map(Box::from);
+                mark.request_hash = self.plan.request_hash().map(Box::from);
                 return self.write_mark(row, &mark).await;
             }
         }
-        let refusal = mark.refusal(&self.options);
+        let refusal = mark.refusal(&self.plan);
         match refusal {
             LockError::InDoubt { .. } => self.write_mark(row, &mark).await?,
             _ => row.roll_back().await,
@@ -338,7 +343,7 @@ impl<D: Database + Send + 'static> MarkTable for ResultRow<D> {
     }
 
     fn withdraw(self: Arc<Self>) -> BoxFuture<'static, Result<(), LockError>> {
-        let key = self.options.first_key();
+        let key = self.plan.lock.key.clone();
         let has_mark = self.owner.get().is_some();
         let response = self.spawn_withdrawal();
         Box::pin(async move {

@@ -25,7 +25,7 @@ pub(super) fn started(lease: &LeaseInner) {
     if let Some(due) = due(lease) {
         lease.run.due.get_or_init(|| due);
     }
-    let name = lease.options.name;
+    let name = lease.name();
     if logs_at_info(lease) {
         log!(info, name, due = %due_text(lease), reason = reason(lease), "job started");
     } else {
@@ -57,7 +57,7 @@ pub(super) fn succeeded(lease: &LeaseInner) {
         return;
     }
     let _line = EndLine::claim(lease);
-    let name = lease.options.name;
+    let name = lease.name();
     let took = lease.run_time();
     let (inner_ran, inner_skipped) = lease.inner_jobs.counts();
     if logs_at_info(lease) {
@@ -86,7 +86,7 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
         BodyEnd::Panicked => "panicked",
         BodyEnd::Cancelled => "cancelled",
     };
-    let name = lease.options.name;
+    let name = lease.name();
     let took = lease.run_time();
     let lost_its_repeat = lease.run.lost_its_repeat.load(Ordering::Acquire);
     if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
@@ -115,7 +115,7 @@ pub(super) fn was_stopped_for_shutdown(lease: &LeaseInner) -> bool {
 }
 
 pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
-    let name = lease.options.name;
+    let name = lease.name();
     if can_start_elsewhere(lease) {
         log!(info, name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
     } else {
@@ -133,14 +133,14 @@ pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
 
 /// Whether another replica may still start the job for this run's due time.
 fn can_start_elsewhere(lease: &LeaseInner) -> bool {
-    match lease.options.schedule {
+    match lease.plan.schedule() {
         Some(Schedule::Cron(window)) => window.is_open(lease.context().wall_clock.now()),
         _ => true,
     }
 }
 
 fn logs_at_info(lease: &LeaseInner) -> bool {
-    let period = match lease.options.schedule {
+    let period = match lease.plan.schedule() {
         Some(Schedule::Cron(window)) => Some(window.period()),
         schedule => schedule.and_then(Schedule::period),
     };
@@ -159,7 +159,7 @@ fn acquired_at(lease: &LeaseInner) -> SystemTime {
 /// Returns when this run was due, or `None` if its tick is a plain number. With `every`, a run is due when the previous
 /// period ends, or immediately if there is no last-run record.
 fn due(lease: &LeaseInner) -> Option<SystemTime> {
-    match (lease.options.schedule?, lease.last_run()) {
+    match (lease.plan.schedule()?, lease.last_run()) {
         (Schedule::Every(period), Some(last)) => {
             after(acquired_at(lease), period).checked_sub(last.since_begin())
         }
@@ -169,13 +169,13 @@ fn due(lease: &LeaseInner) -> Option<SystemTime> {
 }
 
 fn due_text(lease: &LeaseInner) -> String {
-    let tick = lease.options.schedule.map_or(0, |it| it.job().tick);
+    let tick = lease.plan.schedule().map_or(0, |it| it.job().tick);
     let due = lease.run.due.get().copied();
     due.map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
 }
 
 fn reason(lease: &LeaseInner) -> &'static str {
-    let on_time = match lease.options.schedule {
+    let on_time = match lease.plan.schedule() {
         Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(lease.context()),
         _ => MAX_ON_TIME_DELAY,
     };

@@ -2,12 +2,11 @@
 
 use crate::error::LastRun;
 use crate::manager::ManagerInner;
-use crate::options::LockOptions;
+use crate::options::Plan;
 
 /// Updates the job's last-success and overdue metrics from a last-run record.
-pub(super) fn note_success(manager: &ManagerInner, options: &LockOptions, last: &LastRun) {
-    let metrics = manager.meters.of(options.name);
+pub(super) fn note_success(manager: &ManagerInner, plan: &Plan, last: &LastRun) {
+    let metrics = manager.meters.of(plan.lock.name);
     metrics.succeeded(last.age);
-    metrics
-        .overdue(|| options.overdue_after(last.age, last.due(), manager.context.wall_clock.now()));
+    metrics.overdue(|| plan.overdue_after(last.age, last.due(), manager.context.wall_clock.now()));
 }

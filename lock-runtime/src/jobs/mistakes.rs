@@ -6,7 +6,7 @@ use crate::error::{LastRun, LockError};
 use crate::lease::inner_jobs::InnerJobs;
 use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
-use crate::options::{LockOptions, Timetable, check_unit};
+use crate::options::{Plan, Timetable, check_unit};
 use crate::quorum::Schedule;
 use crate::telemetry::{CALL_LINES, SETTING_LINES, log, log_or_print};
 use crate::util::fmt::HumanDuration;
@@ -20,9 +20,9 @@ const MAX_KEYS: usize = 4096;
 const LONGEST_ROLLOUT: Duration = Duration::from_hours(1);
 
 /// Warns if the tick looks like the current time, or if a different job has used the same key on this manager.
-pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
-    let name = options.name;
-    if matches!(options.schedule, Some(Schedule::Tick(tick)) if tick.is_from_clock)
+pub(super) fn check_settings(manager: &ManagerInner, plan: &Plan) {
+    let name = plan.lock.name;
+    if matches!(plan.schedule(), Some(Schedule::Tick(tick)) if tick.is_from_clock)
         && SETTING_LINES.may_log(name, "clock").is_some()
     {
         log!(
@@ -31,16 +31,16 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
             "tick looks like the current time, so each replica runs the job; pass the due time, or use cron"
         );
     }
-    let job = describe(options);
+    let job = describe(plan);
     let before = {
         let mut jobs = manager.jobs.locked();
         if jobs.len() >= MAX_KEYS {
             jobs.clear();
         }
-        jobs.insert(options.first_key(), job.clone())
+        jobs.insert(plan.lock.key.clone(), job.clone())
     };
     if let Some(other) = before.filter(|other| *other != job) {
-        warn_of_shared_key(options, &other);
+        warn_of_shared_key(plan, &other);
     }
 }
 
@@ -48,16 +48,16 @@ pub(super) fn check_settings(manager: &ManagerInner, options: &LockOptions) {
 /// later tick, and fails if the two ticks appear to use different units.
 pub(super) fn check_record(
     manager: &ManagerInner,
-    options: &LockOptions,
+    plan: &Plan,
     record: &StoredRecord,
 ) -> Result<(), LockError> {
-    let Some(schedule) = options.schedule else {
+    let Some(schedule) = plan.schedule() else {
         return Ok(());
     };
-    let name = options.name;
+    let name = plan.lock.name;
     let last = LastRun::from(record);
     let every = record.record.every;
-    let has_other_schedule = match (schedule, options.timetable()) {
+    let has_other_schedule = match (schedule, plan.timetable()) {
         (Schedule::Every(own), _) => own.as_millis() != every.as_millis(),
         (_, Some(timetable)) => last
             .due()
@@ -65,16 +65,16 @@ pub(super) fn check_record(
         _ => !every.is_zero(),
     };
     if has_other_schedule {
-        log_other_schedule(manager, options, &last, every);
+        log_other_schedule(manager, plan, &last, every);
     } else {
-        note_own_run(manager, options);
+        note_own_run(manager, plan);
     }
     let tick = schedule.job().tick;
     let stored = last.tick;
     if matches!(schedule, Schedule::Every(_)) || tick >= stored {
         return Ok(());
     }
-    check_unit(options, &last)?;
+    check_unit(plan, &last)?;
     if !has_other_schedule && let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
         log!(
             warn,
@@ -88,9 +88,9 @@ pub(super) fn check_record(
 
 /// Warns if a run skips an inner job that it has just completed, as it does for all but the first item if the key lacks
 /// the item's id.
-pub(super) fn check_repeated_inner_job(options: &LockOptions) {
-    let name = options.name;
-    if let Some(outer) = InnerJobs::note_repetition(options)
+pub(super) fn check_repeated_inner_job(plan: &Plan) {
+    let name = plan.lock.name;
+    if let Some(outer) = InnerJobs::note_repetition(plan)
         && SETTING_LINES.may_log(name, "repeated inside").is_some()
     {
         log!(
@@ -103,14 +103,14 @@ pub(super) fn check_repeated_inner_job(options: &LockOptions) {
 }
 
 /// Warns if a `cron` expression names a day that some months lack.
-pub(super) fn warn_of_skipped_months(options: &LockOptions) {
-    if let Some(Timetable { calendar, .. }) = options.timetable()
+pub(super) fn warn_of_skipped_months(plan: &Plan) {
+    if let Some(Timetable { calendar, .. }) = plan.timetable()
         && calendar.skips_short_months()
         && SETTING_LINES
-            .may_log(options.name, "short months")
+            .may_log(plan.lock.name, "short months")
             .is_some()
     {
-        let (name, cron) = (options.name, calendar.to_string());
+        let (name, cron) = (plan.lock.name, calendar.to_string());
         log_or_print!(
             warn,
             name,
@@ -121,41 +121,36 @@ pub(super) fn warn_of_skipped_months(options: &LockOptions) {
 }
 
 /// Records that the job has run with this process's schedule, here or on another replica.
-pub(super) fn note_own_run(manager: &ManagerInner, options: &LockOptions) {
+pub(super) fn note_own_run(manager: &ManagerInner, plan: &Plan) {
     let mut displaced = manager.displaced_jobs.locked();
-    displaced.remove(&options.first_key());
+    displaced.remove(&plan.lock.key);
 }
 
 /// Returns for how long the job has only found last runs with another schedule, including the one that it found now.
-fn time_displaced(manager: &ManagerInner, options: &LockOptions) -> Duration {
+fn time_displaced(manager: &ManagerInner, plan: &Plan) -> Duration {
     let now = manager.context.runtime.now();
     let mut displaced = manager.displaced_jobs.locked();
     if displaced.len() >= MAX_KEYS {
         displaced.clear();
     }
-    now.saturating_duration_since(*displaced.entry(options.first_key()).or_insert(now))
+    now.saturating_duration_since(*displaced.entry(plan.lock.key.clone()).or_insert(now))
 }
 
 /// A record does not name its function, so only its time can tell a second job from a changed schedule.
-fn log_other_schedule(
-    manager: &ManagerInner,
-    options: &LockOptions,
-    last: &LastRun,
-    every: Duration,
-) {
+fn log_other_schedule(manager: &ManagerInner, plan: &Plan, last: &LastRun, every: Duration) {
     let kind = if every.is_zero() {
         "cron or tick".to_owned()
     } else {
         format!("every {}", HumanDuration(every))
     };
     let other = format!("a job of {} ({kind}) that {last}", last.owner);
-    if time_displaced(manager, options).saturating_sub(last.age) > LONGEST_ROLLOUT {
-        warn_of_shared_key(options, &other);
+    if time_displaced(manager, plan).saturating_sub(last.age) > LONGEST_ROLLOUT {
+        warn_of_shared_key(plan, &other);
     } else if SETTING_LINES
-        .may_log(options.name, "other schedule")
+        .may_log(plan.lock.name, "other schedule")
         .is_some()
     {
-        let job = describe(options);
+        let job = describe(plan);
         log!(
             info,
             job,
@@ -165,20 +160,23 @@ fn log_other_schedule(
     }
 }
 
-fn describe(options: &LockOptions) -> String {
-    let name = options.name;
-    match (options.timetable(), options.schedule) {
+fn describe(plan: &Plan) -> String {
+    let name = plan.lock.name;
+    match (plan.timetable(), plan.schedule()) {
         (Some(timetable), _) => format!("{name} (cron {})", timetable.calendar),
         (_, Some(Schedule::Every(every))) => format!("{name} (every {})", HumanDuration(every)),
         _ => format!("{name} (tick)"),
     }
 }
 
-fn warn_of_shared_key(options: &LockOptions, other: &str) {
-    if SETTING_LINES.may_log(options.name, "shared key").is_some() {
+fn warn_of_shared_key(plan: &Plan, other: &str) {
+    if SETTING_LINES
+        .may_log(plan.lock.name, "shared key")
+        .is_some()
+    {
         // The cause is known, so suppress the line that offers two.
-        let _ = SETTING_LINES.may_log(options.name, "other schedule");
-        let job = describe(options);
+        let _ = SETTING_LINES.may_log(plan.lock.name, "other schedule");
+        let job = describe(plan);
         log!(
             warn,
             job,
@@ -197,9 +195,9 @@ mod tests {
     async fn the_keys_that_a_manager_tracks_have_a_bound() {
         let locks = LockManager::in_memory();
         for key in 0..=MAX_KEYS {
-            let options = &locks.lock(key).every(LONGEST_ROLLOUT).options;
-            check_settings(&locks.inner, options);
-            time_displaced(&locks.inner, options);
+            let plan = &locks.lock(key).every(LONGEST_ROLLOUT).plan();
+            check_settings(&locks.inner, plan);
+            time_displaced(&locks.inner, plan);
         }
 
         let tracked = 1..=MAX_KEYS;

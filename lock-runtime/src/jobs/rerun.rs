@@ -87,7 +87,7 @@ pub(super) fn extend_window(
 ) {
     let enclosing = current::innermost();
     let enclosing = enclosing.iter().flat_map(|lease| lease.chain());
-    let keys = enclosing.map(|lease| lease.options.first_key()).chain(own);
+    let keys = enclosing.map(|lease| lease.key().clone()).chain(own);
     for request in keys.filter_map(|key| manager.reruns.of(&key)) {
         if window.due <= request.requested_at {
             let ends = after(request.requested_at, RERUN_TTL).min(window.next);

@@ -181,8 +181,6 @@ impl Lead {
         let manager = &self.locks.inner;
         let key = self.request.options.first_key();
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
-        let mut options = self.request.options.clone();
-        options.choose_ttl(manager.max_ttl, |_| None);
         while manager.context.lifecycle.is_open() {
             self.metrics().init_leader_series();
             let term = self
@@ -196,10 +194,9 @@ impl Lead {
             };
             match error {
                 LockError::Busy { .. } => {
-                    manager
-                        .acquirer
-                        .pause(manager.acquirer.until_free(&options))
-                        .await?;
+                    let (acquirer, plan) =
+                        (&manager.acquirer, manager.validate(&self.request.options)?);
+                    acquirer.pause(acquirer.until_free(&plan.policy())).await?;
                 }
                 LockError::Lost { .. } | LockError::CommitUnknown { .. } => {
                     // This process may have caused the loss, so wait long enough for a standby to take over.

@@ -75,7 +75,7 @@ impl LeaseInner {
     }
 
     pub(super) fn is_periodic(&self) -> bool {
-        matches!(self.options.schedule, Some(Schedule::Every(_)))
+        matches!(self.plan.schedule(), Some(Schedule::Every(_)))
     }
 
     pub(crate) fn record_error(&self, error: &LockError) {

@@ -54,21 +54,22 @@ impl LeaseInner {
     /// Iterates over the leases in the chain whose rows a transaction claims. Semaphores are left out, because the
     /// holders of other permits run concurrently and must not displace the transaction's claim.
     pub(crate) fn exclusive_chain(&self) -> impl Iterator<Item = &Self> {
-        self.chain().filter(|lease| lease.options.permits.is_none())
+        self.chain()
+            .filter(|lease| lease.plan.lock.permits.is_none())
     }
 
     /// Iterates over the enclosing leases that come from later attributes on the same function.
     fn stacked(&self) -> impl Iterator<Item = &Self> {
         let around = self.chain().skip(1);
-        around.take_while(|lease| lease.options.body.is_attribute())
+        around.take_while(|lease| lease.plan.body.is_attribute())
     }
 
     /// Records that the body is about to be polled. If that body is the user's code, it has now started under all of
     /// the function's locks.
     pub(crate) fn record_start(&self) {
-        if self.options.body == Body::Code && !self.nesting.has_started.load(SeqCst) {
+        if self.plan.body == Body::Code && !self.nesting.has_started.load(SeqCst) {
             let around = self.chain().skip(1);
-            let around = around.take_while(|lease| lease.options.body != Body::Code);
+            let around = around.take_while(|lease| lease.plan.body != Body::Code);
             for lease in around.chain([self]) {
                 lease.nesting.has_started.store(true, SeqCst);
             }
@@ -78,7 +79,7 @@ impl LeaseInner {
     /// Returns how `lock` ended, if its end must cancel this lease's function. `lock` is this lease or an enclosing
     /// one.
     pub(crate) fn stop_reason(&self, lock: &Self) -> Option<End> {
-        if lock.options.on_lost == OnLost::Continue && lock.nesting.has_started.load(SeqCst) {
+        if lock.plan.on_lost == OnLost::Continue && lock.nesting.has_started.load(SeqCst) {
             return None;
         }
         let end = lock.left().err()?;

@@ -80,7 +80,7 @@ impl Lease {
         match (state.table.get(), inner.marks()) {
             // `shared` makes the boxed future `Sync`, so that the guarded function's future can be `Sync` too.
             (Some(table), _) => Arc::clone(table).withdraw().shared().await?,
-            (None, Some(marks)) => marks.withdraw(inner.options.result_ttl()).await?,
+            (None, Some(marks)) => marks.withdraw(inner.plan.result_ttl()).await?,
             (None, None) => return Err(inner.lost("it was released")),
         }
         state.is_withdrawn.store(true, Ordering::Release);
@@ -89,8 +89,8 @@ impl Lease {
 
     async fn mark(&self) -> Result<(), LockError> {
         let inner = self.inner();
-        let key = self.0.options.first_key();
-        if let Some(reason) = inner.options.no_return_error() {
+        let key = self.0.key().clone();
+        if let Some(reason) = inner.plan.no_return_error() {
             return Err(inner.invalid(reason));
         }
         if let Some(table) = inner.no_return.table.get()
@@ -108,7 +108,7 @@ impl Lease {
             (Some(table), _) if is_first => Arc::clone(table).mark(inner).shared().await,
             (None, Some(marks)) if is_first => {
                 marks
-                    .store(inner.options.result_ttl(), &|| inner.check_valid())
+                    .store(inner.plan.result_ttl(), &|| inner.check_valid())
                     .await
             }
             _ => {
@@ -159,12 +159,12 @@ impl LeaseInner {
     }
 
     fn invalid(&self, reason: &str) -> LockError {
-        LockError::invalid_call(&self.options.first_key(), reason)
+        LockError::invalid_call(self.key(), reason)
     }
 
     fn warn_of_mark_in_redis(&self) {
-        let name = self.options.name;
-        if self.options.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
+        let name = self.name();
+        if self.plan.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
             log!(
                 warn,
                 name,
@@ -185,7 +185,7 @@ impl LeaseInner {
     }
 
     pub(crate) fn report_doubt(&self, reason: &'static str) {
-        let name = self.options.name;
+        let name = self.name();
         self.metrics.result(ResultOutcome::InDoubt);
         if let Some(left_out) = CALL_LINES.may_log(name, reason) {
             report(move || log_or_print!(error, name, reason, left_out, "key in doubt"));

@@ -17,14 +17,14 @@ impl LeaseInner {
     /// method, so the warning appears even while the body blocks its thread.
     pub(super) fn warn_of_overrun(&self) {
         let elapsed = self.run_time();
-        let next_due = match self.options.schedule {
-            _ if self.options.max_hold.is_some() => return,
+        let next_due = match self.plan.schedule() {
+            _ if self.plan.lock.max_hold.is_some() => return,
             Some(Schedule::Every(period)) if elapsed > period => None,
             // The due time alone is not enough, because a healthy run that starts late can also pass it.
             Some(Schedule::Cron(window)) if elapsed > window.period() => Some(window.next),
             _ => return,
         };
-        let name = self.options.name;
+        let name = self.name();
         let wall_clock = self.context().wall_clock.clone();
         report(move || {
             // Read the clock here, because the renewing thread only gets an estimate of a user's clock.

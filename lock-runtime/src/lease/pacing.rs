@@ -26,7 +26,7 @@ impl RenewalPacing {
     /// ones, but leases that keep failing cannot delay another lease until it expires.
     pub(super) fn add(&mut self, lease: &Arc<LeaseInner>, now: Instant) {
         let urgency = now.checked_add(lease.peek_remaining() / 2).unwrap_or(now);
-        let late = now.checked_add(lease.options.ttl / 6).unwrap_or(now);
+        let late = now.checked_add(lease.plan.lock.ttl / 6).unwrap_or(now);
         self.waiting
             .insert((urgency, lease.ticket), (Arc::downgrade(lease), late));
     }
@@ -81,7 +81,8 @@ impl Drop for RenewalPacing {
 /// Returns how many slots a renewal of this lease occupies.
 fn weight(lease: &LeaseInner) -> usize {
     lease
-        .options
+        .plan
+        .lock
         .keys
         .len()
         .min(lease.max_concurrent_renewals())

@@ -31,13 +31,13 @@ impl FreshResult {
     /// Queues the release that stores the result, and awaits the outcome in a background task that outlives the caller.
     /// That task keeps the turn, so no queued caller runs the function while the result is still undecided.
     pub(super) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
-        let options = &lease.options;
+        let plan = &lease.plan;
         let metrics = lease.metrics.clone();
-        let name = options.name;
-        let lookup = options.lookup();
+        let name = plan.lock.name;
+        let lookup = plan.policy().lookup;
         let quorum = Arc::clone(&grant.quorum);
         let marks = grant.marks().filter(|_| lease.has_requested_mark());
-        let mut storing = grant.store(Arc::clone(&self.content), options.result_ttl(), is_held);
+        let mut storing = grant.store(Arc::clone(&self.content), plan.result_ttl(), is_held);
         Arc::clone(&quorum.context).runtime.spawn(async move {
             let (outcome, result) = match storing.outcome().await {
                 Proposed::Chosen(chosen) if chosen.content != self.content => {

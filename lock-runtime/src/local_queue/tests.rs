@@ -25,6 +25,7 @@ const NEEDS: HandoverNeeds = HandoverNeeds {
     fenced: false,
     alone: true,
     lookup: None,
+    reads_without_lock: false,
     origin: Origin::New,
 };
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{LockOptions, NO_TTL};
+use super::{Job, LockOptions, Work};
+use crate::quorum::Schedule;
+use crate::util::wall_clock::{WallClock, span};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 
@@ -16,30 +18,43 @@ const MIN_JOB_TTL: Duration = Duration::from_millis(50);
 const MIN_TTL: Duration = Duration::from_millis(3);
 
 impl LockOptions {
-    /// Applies the default TTL if none is set. There is no default with `extend = false` or `hold_at_least`, where the
-    /// TTL decides when the lock ends.
+    /// Returns the TTL or its default. There is no default with `extend = false` or `hold_at_least`, where the TTL decides
+    /// when the lock ends.
     ///
-    /// `start_window_length` returns the length of the window in which a job's run may start. The TTL is limited to
-    /// half of it, which leaves the other half for another replica after a crash.
-    pub(crate) fn choose_ttl(
-        &mut self,
+    /// A job's default is at most half of the window in which its run may start, which leaves the other half for another
+    /// replica after a crash.
+    pub(super) fn choose_ttl(
+        &self,
+        work: &Work,
         max_ttl: Duration,
-        start_window_length: impl FnOnce(&Self) -> Option<Duration>,
-    ) {
-        if self.ttl == NO_TTL && self.extend && self.hold_at_least().is_zero() {
-            let for_job = start_window_length(self).map(|time| MIN_JOB_TTL.max(time / 2));
-            let limits = [for_job, self.max_hold(), Some(max_ttl)].into_iter();
-            let longest = if self.is_once_per() {
-                ONCE_PER_TTL
-            } else {
-                DEFAULT_TTL
-            };
-            self.ttl = limits.flatten().fold(longest, Duration::min).max(MIN_TTL);
+        clock: &WallClock,
+    ) -> Option<Duration> {
+        if self.ttl.is_some() || !self.extend || !self.hold_at_least().is_zero() {
+            return self.ttl;
         }
-        if self.is_once_per() && self.max_hold.is_none() {
-            self.max_hold = Some(Box::new(ONCE_PER_MAX_HOLD.max(self.ttl)));
-        }
+        let (longest, window) = match work {
+            Work::Stored(stored) if stored.is_once_per => (ONCE_PER_TTL, None),
+            Work::Job(job) => (DEFAULT_TTL, start_window_length(job, clock)),
+            _ => (DEFAULT_TTL, None),
+        };
+        let for_job = window.map(|time| MIN_JOB_TTL.max(time / 2));
+        let limits = [for_job, self.max_hold.as_deref().copied(), Some(max_ttl)].into_iter();
+        Some(limits.flatten().fold(longest, Duration::min).max(MIN_TTL))
     }
+
+    pub(super) fn choose_max_hold(&self, ttl: Duration) -> Option<Duration> {
+        let default = self.is_once_per().then(|| ONCE_PER_MAX_HOLD.max(ttl));
+        self.max_hold.as_deref().copied().or(default)
+    }
+}
+
+/// Returns the length of the interval in which the job's next run may start: its period or its catch-up window. Returns
+/// `None` if there is no such limit.
+fn start_window_length(job: &Job, clock: &WallClock) -> Option<Duration> {
+    job.schedule.and_then(Schedule::period).or_else(|| {
+        let window = job.timetable.as_ref()?.upcoming(clock.now())?;
+        Some(span(window.due, window.closes))
+    })
 }
 
 #[cfg(test)]
@@ -57,19 +72,20 @@ mod tests {
             (Some(45), None, 60, (45, 45)),
             (Some(8), Some(600), 60, (8, 600)),
         ] {
-            let mut options = LockOptions {
-                ttl: time(ttl).unwrap_or(NO_TTL),
+            let options = LockOptions {
+                ttl: time(ttl),
                 max_hold: time(max_hold).map(Box::new),
-                extend: true,
                 remember: Some(Box::new(RememberOptions {
+                    ttl: Duration::from_hours(1),
                     is_once_per: true,
                     ..RememberOptions::default()
                 })),
-                ..LockOptions::default()
+                ..LockOptions::new(["k".into()].into())
             };
-            options.choose_ttl(Duration::from_secs(max_ttl), |_| None);
-            let max_hold = options.max_hold().unwrap_or_default();
-            assert_eq!((options.ttl.as_secs(), max_hold.as_secs()), expected);
+            let plan = options.validate(Duration::from_secs(max_ttl), &WallClock::System);
+            let lock = plan.expect("valid options").lock;
+            let max_hold = lock.max_hold.unwrap_or_default();
+            assert_eq!((lock.ttl.as_secs(), max_hold.as_secs()), expected);
         }
     }
 }

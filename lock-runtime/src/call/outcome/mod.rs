@@ -29,7 +29,7 @@ use crate::key::LockKey;
 use crate::lease::LeaseInner;
 use crate::manager::LockRequest;
 use crate::node::{Content, Kind, StoredValue};
-use crate::options::{LockOptions, Storage};
+use crate::options::{LockOptions, Plan, Storage};
 use crate::quorum::NotAcquired;
 use crate::telemetry::{CALL_LINES, log_or_print};
 
@@ -125,7 +125,7 @@ impl Outcome for Nodes {
 
     async fn find(self, _: &LockRequest, lease: &LeaseInner) -> Result<Self::Open, NotRun> {
         // A function without a lease has no point of no return, so it is spared the round trip.
-        if lease.options.remember.is_none() || lease.options.hides_lease {
+        if !lease.plan.can_write_mark() {
             return Ok((self, ()));
         }
         let check_lease = || {
@@ -149,13 +149,13 @@ impl Store for Nodes {
             && !lease.knows_of_earlier_mark()
         {
             lease.report_doubt(RETURNED_EARLY);
-            let key = lease.options.first_key();
+            let key = lease.key().clone();
             return Err(LockError::InDoubt { key, age });
         }
         log_missing_value(lease, json.as_ref());
         Ok(Success::ForNodes(json.map(|json| Content {
             kind: json.as_ref().map_or(Kind::NoValue, |_| Kind::Value),
-            request_hash: lease.options.request_hash().map(Box::from),
+            request_hash: lease.plan.request_hash().map(Box::from),
             payload: json.unwrap_or_else(String::into_bytes).into(),
         })))
     }
@@ -164,7 +164,7 @@ impl Store for Nodes {
 }
 
 fn log_missing_value(lease: &LeaseInner, json: Option<&Json>) {
-    let name = lease.options.name;
+    let name = lease.name();
     if let Some(Err(reason)) = json
         && let Some(left_out) = CALL_LINES.may_log(name, "no value")
     {
@@ -216,7 +216,13 @@ pub trait Replay: Sync {
         None
     }
 
-    fn read(&self, options: &LockOptions, content: &Content) -> Result<Self::Value, LockError>;
+    fn read(
+        &self,
+        name: &'static str,
+        key: LockKey,
+        request_hash: Option<&[u8]>,
+        content: &Content,
+    ) -> Result<Self::Value, LockError>;
 }
 
 /// Converts between a body's output and its stored result. A call uses the same value for this trait and for
@@ -226,7 +232,7 @@ pub trait Encode<T> {
         None
     }
 
-    fn output(&self, _: &LockOptions, _: &Content) -> Option<T> {
+    fn output(&self, _: &Plan, _: &Content) -> Option<T> {
         None
     }
 }
@@ -236,8 +242,8 @@ impl<T> Encode<T> for () {}
 impl Replay for () {
     type Value = !;
 
-    fn read(&self, options: &LockOptions, _: &Content) -> Result<!, LockError> {
-        Err(LockError::needs_remember(&options.first_key()))
+    fn read(&self, _: &str, key: LockKey, _: Option<&[u8]>, _: &Content) -> Result<!, LockError> {
+        Err(LockError::needs_remember(&key))
     }
 }
 

@@ -82,8 +82,8 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
     async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         log_missing_value(lease, json.as_ref());
         let json = json.unwrap_or_else(|| Err("it has no value".into()));
-        let name = lease.options.name;
-        let text = receipt::result(&lease.options, &json);
+        let name = lease.name();
+        let text = receipt::result(&lease.plan, &json);
         let stored = self.0.store(&text).await;
         let (outcome, success, reason) = match stored {
             Ok(None) if json.is_ok() => (ResultOutcome::Fresh, Success::Committed, None),

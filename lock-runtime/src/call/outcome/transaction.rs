@@ -57,8 +57,8 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
         request: &LockRequest,
         lease: &LeaseInner,
     ) -> impl Future<Output = Result<Self::Open, NotRun>> + Send {
-        let name = lease.options.name;
-        let key = lease.options.first_key();
+        let name = lease.name();
+        let key = lease.key().clone();
         log_missing_record(lease);
         // Box this future, so that it does not enlarge calls that are still waiting for their lock.
         Box::pin(async move {
@@ -82,7 +82,7 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                 Claimed::Open(open, rows) => {
                     lease.start_max_hold();
                     let is_in_sqlite = open.dialect() == Dialect::Sqlite;
-                    if is_in_sqlite || lease.options.locks_rows() || self.1.is_some() {
+                    if is_in_sqlite || lease.plan.locks_rows() || self.1.is_some() {
                         lease.exclude_marks(is_in_sqlite);
                     }
                     let (sender, session) = oneshot::channel();
@@ -158,7 +158,7 @@ impl<S: Session> Store for Transaction<S> {
     /// Commits the transaction. A result is stored only in the table, not on the nodes.
     async fn store(mut self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         let Ok(mut session) = self.session.try_recv() else {
-            let key = lease.options.first_key();
+            let key = lease.key().clone();
             return Err(refused(key, "the function has kept its connection"));
         };
         commit(&mut session, &self.rows, lease, json).await?;
@@ -175,21 +175,21 @@ impl<S: Session> Store for Transaction<S> {
 
 /// Reports a transaction without an idempotency record inside a function that can run again.
 fn log_missing_record(lease: &LeaseInner) {
-    if receipt::is_written(&lease.options) {
+    if receipt::is_written(&lease.plan) {
         return;
     }
-    let name = lease.options.name;
+    let name = lease.name();
     // An enclosing function with `database` but no `transaction` normally records its work in an inner transaction.
     let enclosing = || {
-        let all = lease.chain().skip(1).map(|lease| &lease.options);
+        let all = lease.chain().skip(1).map(|lease| &lease.plan);
         all.filter(|outer| outer.storage != Storage::Table)
     };
-    if let Some(outer) = enclosing().find(|outer| outer.remember.is_some()) {
+    if let Some(outer) = enclosing().find(|outer| outer.stored().is_some()) {
         if SETTING_LINES.may_log(name, "inside remember").is_some() {
             log!(
                 warn,
                 name,
-                outer = outer.name,
+                outer = outer.lock.name,
                 "a transaction runs inside a function with remember, which gets no idempotency record and may repeat it; move `transaction` there"
             );
         }
@@ -199,7 +199,7 @@ fn log_missing_record(lease: &LeaseInner) {
         log!(
             info,
             name,
-            outer = outer.name,
+            outer = outer.lock.name,
             "a transaction runs inside a job, so a retry of the job repeats it; make its work idempotent, or give it a `tick` that identifies the job's run"
         );
     }

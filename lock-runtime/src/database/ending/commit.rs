@@ -21,8 +21,8 @@ pub(crate) async fn commit(
     lease: &LeaseInner,
     json: Option<Result<Vec<u8>, String>>,
 ) -> Result<(), LockError> {
-    let limits = Limits::of(lease.context(), &lease.options);
-    if matches!(&json, Some(Ok(json)) if decline::is_decline(&lease.options, json)) {
+    let limits = Limits::of(lease.context(), &lease.plan);
+    if matches!(&json, Some(Ok(json)) if decline::is_decline(&lease.plan, json)) {
         let undone = limits.with_timeout(decline::undo_body(session)).await;
         check_step(undone, session, lease).await?;
     }
@@ -42,14 +42,14 @@ async fn write_record(
         Ok(json) => json,
         Err(reason) => {
             let error = refused(
-                lease.options.first_key(),
+                lease.key().clone(),
                 format!("its result cannot be stored: {reason}"),
             );
             return Err(roll_back_after(error, lease, session).await);
         }
     };
 
-    let (receipt, ttl) = receipt::encode(&lease.options, rows.owner(), json);
+    let (receipt, ttl) = receipt::encode(&lease.plan, rows.owner(), json);
     let ended = limits
         .with_timeout(rows.end(session, &receipt, ttl.as_millis()))
         .await;
@@ -65,7 +65,7 @@ async fn check_step(
     session: &mut impl Session,
     lease: &LeaseInner,
 ) -> Result<(), LockError> {
-    let key = lease.options.first_key();
+    let key = lease.key().clone();
     let is_rejected = matches!(&outcome, Ok(Err(error)) if error.code.is_some());
     let error = match discard_on_timeout(outcome, session) {
         Ok(Ok(())) => return Ok(()),
@@ -90,7 +90,7 @@ async fn send_commit(
         return Ok(());
     };
 
-    let key = lease.options.first_key();
+    let key = lease.key().clone();
     if may_be_slow_trigger {
         return Err(slow_commit_error(key, &error));
     }
@@ -135,7 +135,7 @@ pub(crate) enum Rollback {
 
 /// Rolls back the body's transaction. If that has ended early, tries to write an in-doubt marker instead.
 pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> Rollback {
-    let limits = Limits::of(lease.context(), &lease.options);
+    let limits = Limits::of(lease.context(), &lease.plan);
     let rolled_back = match early_end::has_ended_early(session, lease).await {
         Ok(true) => {
             early_end::mark_in_doubt(session, lease).await;
@@ -147,7 +147,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
             discard_on_timeout(limits.with_timeout(session.rollback()).await, session)
         }
     };
-    let name = lease.options.name;
+    let name = lease.name();
     // Log the likely cause, because the driver error that the body returned does not mention our idle timeout.
     if let Err(error) = rolled_back
         && may_be_idle_timeout(lease, &error)
@@ -160,8 +160,8 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
 }
 
 fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
-    let options = &lease.options;
-    options.locks_rows() && lease.age() >= options.ttl && Cause::of(error) == Cause::Down
+    let plan = &lease.plan;
+    plan.locks_rows() && lease.age() >= plan.lock.ttl && Cause::of(error) == Cause::Down
 }
 
 fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
@@ -169,7 +169,7 @@ fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> Databa
         error.message = format!(
             "{error} (the function must not pause for longer than its ttl of {:?} between two statements on its transaction, \
              which also happens if a helper queries the pool and waits for that transaction's rows or for a connection)",
-            lease.options.ttl
+            lease.plan.lock.ttl
         );
     }
     error
@@ -179,10 +179,7 @@ fn claim_error(lease: &LeaseInner, cause: ClaimError) -> LockError {
     match cause {
         ClaimError::OtherTable => {
             let cause = "`lock_claims_v1` is now another table than at the claim";
-            refused(
-                lease.options.first_key(),
-                format!("{cause}; {FIX_SETTINGS}"),
-            )
+            refused(lease.key().clone(), format!("{cause}; {FIX_SETTINGS}"))
         }
         ClaimError::Ended => lease.lost(ENDED_EARLY_REASON),
         ClaimError::Lost => {

@@ -3,7 +3,7 @@
 use crate::database::claimed_rows::ClaimError;
 use crate::database::statements::{BEFORE_BODY, PROBE_TRANSACTION, UNDO_BODY};
 use crate::database::{DatabaseError, Dialect, Session};
-use crate::options::LockOptions;
+use crate::options::Plan;
 
 /// The codes for a missing savepoint in PostgreSQL, and in SQLite, which has only its generic one.
 const NO_SAVEPOINT: [&str; 2] = ["3B001", "1"];
@@ -14,8 +14,8 @@ pub(in crate::database) async fn prepare(session: &mut impl Session) -> Result<(
 }
 
 /// Whether a result declines its request. The JSON decides, so a retry gets a decline exactly if the writes were undone.
-pub(super) fn is_decline(options: &LockOptions, json: &[u8]) -> bool {
-    let prefix = options.decline_prefix();
+pub(super) fn is_decline(plan: &Plan, json: &[u8]) -> bool {
+    let prefix = plan.decline_prefix();
     prefix.is_some_and(|prefix| json.starts_with(prefix.as_bytes()))
 }
 

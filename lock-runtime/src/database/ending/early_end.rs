@@ -19,10 +19,10 @@ pub(super) async fn has_ended_early(
     session: &mut impl Session,
     lease: &LeaseInner,
 ) -> Result<bool, DatabaseError> {
-    if lease.options.remember.is_none() || session.dialect() != Dialect::Postgres {
+    if lease.plan.stored().is_none() || session.dialect() != Dialect::Postgres {
         return Ok(false);
     }
-    let limits = Limits::of(lease.context(), &lease.options);
+    let limits = Limits::of(lease.context(), &lease.plan);
     let mut may_be_stale = true;
     loop {
         let probed = limits
@@ -44,9 +44,9 @@ pub(super) async fn has_ended_early(
 /// Writes an in-doubt marker and reports the outcome. This reuses the call's connection, because the pool may have no
 /// other, and then discards it.
 pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner) {
-    let limits = Limits::of(lease.context(), &lease.options);
+    let limits = Limits::of(lease.context(), &lease.plan);
     let marked = limits.with_timeout(write_mark(session, lease)).await;
-    let name = lease.options.name;
+    let name = lease.name();
     match discard_on_timeout(marked, session) {
         Ok(()) => lease.report_doubt("the function has ended its transaction early"),
         Err(error) => {
@@ -59,12 +59,12 @@ pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner
 }
 
 async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<(), DatabaseError> {
-    let options = &lease.options;
+    let plan = &lease.plan;
     let dialect = session.dialect();
-    let key = options.first_key().prefixed(&lease.context().prefix);
+    let key = plan.lock.key.prefixed(&lease.context().prefix);
     // The driver may still consider the transaction open.
     drop(session.rollback().await);
-    session.begin(dialect.begin_claim(options.ttl)).await?;
+    session.begin(dialect.begin_claim(plan.lock.ttl)).await?;
     let response = session
         .query(&dialect.receipts().lock, &[key.as_bytes()])
         .await?;
@@ -72,9 +72,9 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
         && Stored::parse(found).is_none()
     {
         let mark = Mark {
-            request_hash: options.request_hash().map(Box::from),
+            request_hash: plan.request_hash().map(Box::from),
             age: Duration::ZERO,
-            left: options.result_ttl(),
+            left: plan.result_ttl(),
             owner: None,
         };
         let text = mark.encode();

@@ -98,8 +98,8 @@ impl KeyCheck {
         database: &impl Database,
         lease: &LeaseInner,
     ) -> Result<(), LockError> {
-        let (context, key) = (lease.context(), lease.options.first_key());
-        let function = lease.options.registered.filter(|it| it.uses_table);
+        let (context, key) = (lease.context(), lease.key().clone());
+        let function = lease.plan.registered.filter(|it| it.uses_table);
         let Some(function) = function.filter(|_| context.test_mode.is_none()) else {
             return Ok(());
         };
@@ -113,7 +113,7 @@ impl KeyCheck {
                 with_prefix: self.is_of_process.load(Ordering::Relaxed),
             };
             // A locked table does not mean that another caller is doing this call's work.
-            let mut limits = Limits::of(context, &lease.options);
+            let mut limits = Limits::of(context, &lease.plan);
             limits.busy_after = None;
             open(database, limits, &key, &first_call).await?;
         }

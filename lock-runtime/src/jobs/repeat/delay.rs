@@ -45,7 +45,7 @@ pub(super) fn wait_after(report: &JobReport, window: CatchUpWindow) -> Option<Du
 }
 
 fn open_window(report: &JobReport, time: SystemTime) -> Option<CatchUpWindow> {
-    let window = report.options.timetable()?.at(time)?;
+    let window = report.plan.timetable()?.at(time)?;
     window.is_open(time).then_some(window)
 }
 

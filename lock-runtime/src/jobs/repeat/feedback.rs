@@ -19,7 +19,7 @@ use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current};
 use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
-use crate::options::LockOptions;
+use crate::options::Plan;
 use crate::quorum::{NotAcquired, Schedule};
 use crate::util::mutex::Locked;
 
@@ -37,8 +37,8 @@ const LATE_TASK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Identifies a job by its lock key and its name.
 pub(crate) type JobId = (LockKey, &'static str);
 
-pub(crate) fn id(options: &LockOptions) -> JobId {
-    (options.first_key(), options.name)
+pub(crate) fn id(plan: &Plan) -> JobId {
+    (plan.lock.key.clone(), plan.lock.name)
 }
 
 /// Keeps a failed job from being retried too early when the closure is called for another job. `until` applies only
@@ -58,7 +58,7 @@ pub(crate) struct Pause {
 /// The outcome of a job's attempt to acquire its lock.
 pub(crate) struct JobReport {
     pub(crate) manager: Arc<ManagerInner>,
-    pub(crate) options: LockOptions,
+    pub(crate) plan: Plan,
     pub(crate) at: Instant,
     /// On success, the lease, which later shows whether the run succeeded, and the previous run's last-run record.
     pub(crate) acquired: Result<(Arc<LeaseInner>, Option<StoredRecord>), NotAcquired>,
@@ -166,7 +166,7 @@ impl Reports {
     /// Returns the collector of the enclosing `repeat`, if any. Returns `None` inside another job's body, because
     /// `repeat` cannot call a nested job on that job's own schedule.
     pub(crate) fn current() -> Option<Arc<Self>> {
-        let is_nested = current::find(|lease| lease.inner().options.is_job()).is_some();
+        let is_nested = current::find(|lease| lease.inner().plan.is_job()).is_some();
         REPORTS.try_with(Arc::clone).ok().filter(|_| !is_nested)
     }
 
@@ -185,14 +185,14 @@ impl Reports {
     /// Rejects a job that uses `tick` or has invalid settings. Any error other than an invalid key also ends `repeat`.
     pub(in crate::jobs) fn check_job(
         &self,
-        checked: Result<LockOptions, LockError>,
-    ) -> Result<LockOptions, LockError> {
+        checked: Result<Plan, LockError>,
+    ) -> Result<Plan, LockError> {
         let error = match checked {
-            Ok(options) if !matches!(options.schedule, Some(Schedule::Tick(_))) => {
-                return Ok(options);
+            Ok(plan) if !matches!(plan.schedule(), Some(Schedule::Tick(_))) => {
+                return Ok(plan);
             }
-            Ok(options) => LockError::invalid_call(
-                &options.first_key(),
+            Ok(plan) => LockError::invalid_call(
+                &plan.lock.key,
                 "`repeat` cannot know the next `tick`; use `cron` or `every`",
             ),
             // An invalid key does not end `repeat`, because keys can come from runtime data.
@@ -210,13 +210,9 @@ impl Reports {
     }
 
     /// Returns the time left in the job's pause, or `None` if the job may run.
-    pub(in crate::jobs) fn remaining_pause(
-        &self,
-        options: &LockOptions,
-        now: Instant,
-    ) -> Option<Duration> {
-        let pause = self.pauses.get(&id(options))?;
-        let until = if options.schedule == Some(pause.schedule) {
+    pub(in crate::jobs) fn remaining_pause(&self, plan: &Plan, now: Instant) -> Option<Duration> {
+        let pause = self.pauses.get(&id(plan))?;
+        let until = if plan.schedule() == Some(pause.schedule) {
             pause.until.max(pause.takeover)
         } else {
             pause.takeover
@@ -224,9 +220,9 @@ impl Reports {
         (pause.forces_skip || now < until).then(|| until.saturating_duration_since(now))
     }
 
-    fn is_retry(&self, options: &LockOptions, now: Instant) -> bool {
-        self.pauses.get(&id(options)).is_some_and(|pause| {
-            options.schedule == Some(pause.schedule)
+    fn is_retry(&self, plan: &Plan, now: Instant) -> bool {
+        self.pauses.get(&id(plan)).is_some_and(|pause| {
+            plan.schedule() == Some(pause.schedule)
                 && pause.retries_until.is_some_and(|end| now < end)
         })
     }
@@ -234,12 +230,12 @@ impl Reports {
     pub(in crate::jobs) fn add(
         &self,
         manager: &Arc<ManagerInner>,
-        options: &LockOptions,
+        plan: &Plan,
         acquired: &Result<Lease, NotAcquired>,
     ) {
         let report = JobReport {
             manager: Arc::clone(manager),
-            options: options.clone(),
+            plan: plan.clone(),
             at: manager.context.runtime.now(),
             acquired: match acquired {
                 Ok(lease) => Ok((lease.shared(), lease.inner().last_run())),
@@ -248,7 +244,7 @@ impl Reports {
             _run: acquired.as_ref().ok().map(AwaitedRun::new),
         };
         if let Ok(lease) = acquired
-            && self.is_retry(options, report.at)
+            && self.is_retry(plan, report.at)
         {
             lease.inner().run.is_retry.store(true, Ordering::Release);
         }
@@ -256,10 +252,10 @@ impl Reports {
         // If the closure calls a job twice, a skipped call must not overwrite the report of a run.
         if acquired.is_ok()
             || by_job
-                .get(&id(options))
+                .get(&id(plan))
                 .is_none_or(|earlier| earlier.acquired.is_err())
         {
-            let replaced = by_job.insert(id(options), report);
+            let replaced = by_job.insert(id(plan), report);
             // Dropping a report can log a line, so unlock first.
             drop(by_job);
             drop(replaced);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use super::feedback::{JobId, JobReport};
-use super::plan::Plan;
+use super::plan::Planner;
 
 #[derive(Default)]
 pub(super) struct DatabaseOutage {
@@ -40,13 +40,13 @@ impl DatabaseOutage {
     pub(super) fn update(
         &mut self,
         call: Option<AffectedCall>,
-        plans: &mut HashMap<JobId, Plan>,
+        planners: &mut HashMap<JobId, Planner>,
         now: Instant,
     ) -> bool {
-        self.update_grace_period(call, plans);
+        self.update_grace_period(call, planners);
         if self.grace_end.is_some_and(|end| now < end) {
             // Without its pause, the failing job is retried instead of skipped, which keeps the jobs in order.
-            for plan in plans.values_mut() {
+            for plan in planners.values_mut() {
                 plan.pause.take_if(|pause| pause.forces_skip);
             }
             self.reached_jobs = 0;
@@ -60,7 +60,7 @@ impl DatabaseOutage {
 
         // No job is left to overtake, so the failing jobs are no longer skipped on their behalf.
         self.reached_jobs = 0;
-        for pause in plans.values_mut().filter_map(|plan| plan.pause.as_mut()) {
+        for pause in planners.values_mut().filter_map(|plan| plan.pause.as_mut()) {
             pause.forces_skip = false;
         }
         false
@@ -68,10 +68,14 @@ impl DatabaseOutage {
 
     /// All jobs share one grace period, because separate ones would add up. It starts when the failing job got its lock,
     /// because waiting for a connection also delays the later jobs.
-    fn update_grace_period(&mut self, call: Option<AffectedCall>, plans: &HashMap<JobId, Plan>) {
-        let is_down = plans.values().any(|plan| plan.is_database_down);
+    fn update_grace_period(
+        &mut self,
+        call: Option<AffectedCall>,
+        planners: &HashMap<JobId, Planner>,
+    ) {
+        let is_down = planners.values().any(|plan| plan.is_database_down);
         let end = || {
-            let grace = plans.values().map(|plan| plan.grace).min()?;
+            let grace = planners.values().map(|plan| plan.grace).min()?;
             call?.since.checked_add(grace)
         };
         self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);

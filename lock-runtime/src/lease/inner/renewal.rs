@@ -40,7 +40,7 @@ impl LeaseInner {
             grants.map(|(_, grant)| grant.renewal()).collect()
         };
         let renewals = renewals.into_iter().map(|mut renewal| {
-            renewal.is_optional = self.options.redis_is_optional();
+            renewal.is_optional = self.plan.lock.redis_is_optional();
             renewal.run(send_by, until, &self.tenure)
         });
         let limit = self.max_concurrent_renewals();
@@ -67,7 +67,7 @@ impl LeaseInner {
     /// Returns until when the next renewal can wait for admission, which leaves it at least a third of the TTL. Returns
     /// `None` if it cannot wait.
     pub(in crate::lease) fn latest_renewal(&self) -> Option<Instant> {
-        let ttl = self.options.ttl;
+        let ttl = self.plan.lock.ttl;
         let reserve = self
             .quorum
             .node_timeout
@@ -129,7 +129,7 @@ impl LeaseInner {
         let is_conclusive = failed.is_empty();
         let confirmed_at = sent.filter(|_| is_conclusive);
         if let Some(until) =
-            confirmed_at.and_then(|sent| validity::deadline(sent, self.options.ttl))
+            confirmed_at.and_then(|sent| validity::deadline(sent, self.plan.lock.ttl))
         {
             self.tenure
                 .expiry
@@ -152,7 +152,7 @@ impl LeaseInner {
     }
 
     fn log_renewal(&self, failed: &[NodeVote], had_failed: bool) {
-        let name = self.options.name;
+        let name = self.name();
         if !failed.is_empty() && !had_failed {
             if let Some(left_out) = CALL_LINES.may_log(name, "not renewed") {
                 let votes = Listed(failed).to_string();

@@ -380,13 +380,10 @@ async fn only_a_rejected_call_continues_without_redis() {
     let world = World::new().await;
     let inner = &world.locks.inner;
     let was_granted = async |key: String| {
-        let mut options = world.locks.lock(key).ttl(TTL).options;
-        options.redis = RedisUse::Optional;
+        let mut plan = world.locks.lock(key).ttl(TTL).plan();
+        plan.lock.redis = RedisUse::Optional;
         let metrics = inner.meters.of("test");
-        let lease = inner
-            .acquirer
-            .acquire_lease(options, &metrics, &mut 0)
-            .await;
+        let lease = inner.acquirer.acquire_lease(plan, &metrics, &mut 0).await;
         lease.expect("it needs no node").inner().was_granted()
     };
     let _load = world.overload().await;
@@ -402,12 +399,12 @@ async fn only_a_rejected_call_continues_without_redis() {
     let pairs = (0..20).map(async |number| {
         let key = format!("shared:{number}");
         let optional = async {
-            let mut options = world.locks.lock(key.clone()).ttl(TTL).options;
-            options.redis = RedisUse::Optional;
+            let mut plan = world.locks.lock(key.clone()).ttl(TTL).plan();
+            plan.lock.redis = RedisUse::Optional;
             let metrics = inner.meters.of("test");
             inner
                 .acquirer
-                .acquire_lease(options, &metrics, &mut 0)
+                .acquire_lease(plan, &metrics, &mut 0)
                 .await
                 .is_ok()
         };
