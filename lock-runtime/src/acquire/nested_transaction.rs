@@ -61,7 +61,7 @@ impl WaitingCaller<'_> {
         let last_attribute = enclosed.last_attribute();
         let runtime = &self.acquirer.context.runtime;
         let shared = enclosed.shared().unwrap_or(&enclosed.0);
-        let mut kept = last_attribute.and_then(|lease| lease.replace_transaction_slot(None));
+        let mut kept = last_attribute.and_then(|lease| lease.transactions.replace_slot(None));
         let (grants, slot) = loop {
             let began = runtime.now();
             let slot = match kept.take() {
@@ -84,7 +84,7 @@ impl WaitingCaller<'_> {
             let grants = self.queue_and_retry(attempts).await?;
             // Nothing renews the lock during this wait, so use at most a third of its TTL.
             let limit = MAX_WAIT_WITH_LOCK.min(self.policy.lock.ttl / 3);
-            if let Ok(slot) = timeout(limit, shared.gate().wait(true)).await {
+            if let Ok(slot) = timeout(limit, shared.transactions.gate().wait(true)).await {
                 break (grants, slot);
             }
             for (turn, grant) in grants {
@@ -92,7 +92,7 @@ impl WaitingCaller<'_> {
             }
         };
         Ok(match last_attribute {
-            Some(lease) => (grants, lease.replace_transaction_slot(Some(slot))),
+            Some(lease) => (grants, lease.transactions.replace_slot(Some(slot))),
             None => (grants, Some(slot)),
         })
     }
@@ -106,7 +106,7 @@ impl WaitingCaller<'_> {
         has_lock: bool,
     ) -> Result<TransactionSlot, LockError> {
         let lock = self.policy.lock;
-        let gate = shared.gate();
+        let gate = shared.transactions.gate();
         let limit = lock.database_timeout();
         let outer = shared.name();
         let shutdown = pin!(

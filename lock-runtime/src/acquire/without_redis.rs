@@ -11,7 +11,7 @@ use super::{Acquirer, Grants, WaitingCaller};
 use crate::error::LockError;
 use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Function, LocalQueue, NextTurn};
-use crate::options::Policy;
+use crate::options::{Policy, RedisUse};
 use crate::quorum::{Grant, NotAcquired, Quorum, longest_attempt};
 use crate::telemetry::{CALL_LINES, log};
 use crate::util::opaque::Opaque;
@@ -37,7 +37,7 @@ impl Acquirer {
     /// Warns if a call with `redis = unused` and one that needs Redis both have a turn for `key`. Each call checks after
     /// it has recorded its own, so the later of the two finds the other.
     pub(super) fn warn_of_shared_key(&self, policy: &Policy<'_>, key: &LockKey) {
-        let (name, unused) = if policy.lock.redis_is_unused() {
+        let (name, unused) = if policy.lock.redis == RedisUse::Unused {
             match self.queue.function_with_turn(key) {
                 Some(other) if !other.locks_rows => (other.name, policy.lock.name),
                 _ => return,

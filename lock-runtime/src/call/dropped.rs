@@ -1,7 +1,6 @@
 //! Reports a call whose caller or runtime was dropped.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -11,7 +10,8 @@ use tokio::time::sleep;
 use super::Guard;
 use crate::error::without_keys;
 use crate::lease::LeaseInner;
-use crate::lease::job_run::BodyEnd;
+use crate::lease::ending::BodyEnd;
+use crate::lease::nesting::stop_reason;
 use crate::options::{OnCancel, Role};
 use crate::telemetry::{
     CALL_LINES, CANCELLED, Cancellation, DROPPED_CALLER_LINES, REPEAT_INTERVAL, TransactionOutcome,
@@ -25,9 +25,9 @@ impl Guard {
         self.count_transaction(TransactionOutcome::Failed);
         let lease = self.lease().inner();
         if std::thread::panicking() {
-            lease.end_run(BodyEnd::Panicked);
+            lease.end_body(BodyEnd::Panicked);
         } else {
-            lease.end_run(BodyEnd::Cancelled);
+            lease.end_body(BodyEnd::Cancelled);
             count_cancellation(lease);
             if was_spared_by_shutdown(lease) {
                 log_end_after_shutdown(lease);
@@ -48,7 +48,7 @@ impl Guard {
 /// Whether a shutdown's grace period has ended without stopping the body, as after its point of no return, or with
 /// `on_lost = continue`.
 fn was_spared_by_shutdown(lease: &LeaseInner) -> bool {
-    lease.context().lifecycle.is_stopped() && lease.stop_reason(lease).is_none()
+    lease.context().lifecycle.is_stopped() && stop_reason(lease, lease).is_none()
 }
 
 fn log_end_after_shutdown(lease: &LeaseInner) {
@@ -71,13 +71,13 @@ fn is_unexpected(lease: &LeaseInner) -> bool {
     );
     // A function around this one that is ending too speaks for both.
     let is_covered = |outer: &LeaseInner| {
-        outer.plan.on_cancel != OnCancel::StopInBuilder && outer.run.ended.get().is_some()
+        outer.plan.on_cancel != OnCancel::StopInBuilder && outer.ending.body().is_some()
     };
     let is_explained = |lease: &LeaseInner| {
         lease.left().is_err()
             || lease.context().lifecycle.is_stopped()
             || lease.plan.role == Role::Leader && lease.is_shutting_down()
-            || lease.run.lost_its_repeat.load(Ordering::Acquire)
+            || lease.run.lost_its_repeat()
     };
     has_default
         && !lease.chain().skip(1).any(is_covered)
@@ -97,11 +97,11 @@ fn has_running_runtime() -> bool {
 fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
     let left_out = DROPPED_CALLER_LINES.may_log(lease.name(), event);
     if left_out.is_none() && lease.context().log_timer.start() {
-        let quorum = Arc::downgrade(&lease.quorum);
+        let context = Arc::downgrade(lease.context());
         lease.context().runtime.spawn(async move {
             sleep(REPEAT_INTERVAL).await;
-            if let Some(quorum) = quorum.upgrade() {
-                quorum.context.log_timer.end();
+            if let Some(context) = context.upgrade() {
+                context.log_timer.end();
             }
             report(log_suppressed_bodies);
         });
@@ -111,7 +111,7 @@ fn may_log(lease: &LeaseInner, event: &'static str) -> Option<u64> {
 
 fn count_cancellation(lease: &LeaseInner) {
     lease.context().counters.cancelled.add();
-    lease.metrics.cancelled(Cancellation::Stopped);
+    lease.held.metrics.cancelled(Cancellation::Stopped);
 }
 
 /// Reports a body or commit whose task was dropped by its runtime.
@@ -121,7 +121,7 @@ pub(super) fn report_runtime_end(lease: &LeaseInner) {
     if has_shut_down && !was_spared_by_shutdown(lease) {
         return;
     }
-    match lease.run.ended.get().map(|end| end.body) {
+    match lease.ending.body() {
         // Only the release was left, which does not depend on the task.
         Some(BodyEnd::Returned | BodyEnd::Lost) => return,
         // Dropping the body has counted it, and has logged it after a shutdown.
@@ -148,13 +148,13 @@ pub(super) fn report_runtime_end(lease: &LeaseInner) {
 
 /// Reports a body or commit that ended in its own task after its caller was dropped.
 pub(super) fn report_without_caller(lease: &LeaseInner, ended: Cancellation, error: Option<&str>) {
-    lease.metrics.cancelled(ended);
+    lease.held.metrics.cancelled(ended);
     if ended == Cancellation::Finished {
         return;
     }
     lease.context().counters.failed_without_caller.add();
     let name = lease.name();
-    let has_timed_out = lease.run.ended.get().map(|end| end.body) == Some(BodyEnd::Cancelled);
+    let has_timed_out = lease.ending.body() == Some(BodyEnd::Cancelled);
     let outcome = if has_timed_out {
         "timed_out"
     } else {

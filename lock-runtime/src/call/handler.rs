@@ -19,7 +19,7 @@ use super::body::Run;
 use super::outcome::{Nodes, Ran};
 use crate::error::LockError;
 use crate::lease::current;
-use crate::lease::job_run::BodyEnd;
+use crate::lease::ending::BodyEnd;
 
 /// How long a body without `max_hold` continues after its caller has gone. One that hangs would keep its lock forever.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -203,7 +203,7 @@ impl Guard {
             }
             let timer = pin!(async { tokio::time::sleep(LIMIT).await });
             lease.context().runtime.run(timer).await;
-            lease.end_run(BodyEnd::Cancelled);
+            lease.end_body(BodyEnd::Cancelled);
         };
         let limited = async move {
             let _abandoned = abandoned;

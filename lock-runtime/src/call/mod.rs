@@ -33,7 +33,7 @@ use tokio::runtime::Handle;
 use crate::error::LockError;
 use crate::jobs;
 use crate::lease::current::Running;
-use crate::lease::{Chosen, Lease};
+use crate::lease::{Chosen, FreshResult, Lease, job_run, nesting, no_return};
 use crate::manager::LockRequest;
 use crate::node::Content;
 use crate::telemetry::CallSpan;
@@ -249,7 +249,7 @@ impl Guard {
         let ended = match &output {
             _ if has_failed => Ended::Failed,
             Ok(succeeded) if !S::COMMITS => Ended::Succeeded(value.write(succeeded, &lease)),
-            Ok(succeeded) => match lease.begin_commit(S::ROLLS_BACK) {
+            Ok(succeeded) => match nesting::begin_commit(&lease, S::ROLLS_BACK) {
                 Ok(()) => Ended::Succeeded(value.write(succeeded, &lease)),
                 Err((lock, end)) => {
                     output = Err(self.report_stop(lock, end));
@@ -309,7 +309,8 @@ impl Guard {
             self.report_end(is_success, stored.as_ref());
         }
         // Without a commit, the in-doubt marker stays until the nodes have confirmed the result.
-        let deletes_marks = matches!(stored, Ok(Success::Committed)) && lease.has_requested_mark();
+        let deletes_marks =
+            matches!(stored, Ok(Success::Committed)) && lease.no_return.has_requested_mark();
         let mut chosen = None;
         match &mut stored {
             Ok(Success::ForNodes(_)) if !is_success => self.record_failure(),
@@ -331,7 +332,13 @@ impl Guard {
     /// returns a receiver that gets another run's result if the nodes keep that one instead.
     fn record_success(&self, result: Option<Content>) -> Option<Chosen> {
         let lease = self.lease().inner();
-        let chosen = lease.succeed(result);
+        if !job_run::may_have_left_work(lease) {
+            lease.ending.succeed();
+        }
+        let (result, chosen) = result.map(|it| FreshResult::new(it, &lease.plan)).unzip();
+        if let Some(result) = result {
+            lease.ending.keep_result(result);
+        }
         jobs::call::ended(lease);
         chosen
     }
@@ -347,7 +354,9 @@ impl Guard {
         let Some(LeaseShare(lease)) = &self.lease.take() else {
             return;
         };
-        let marks = deletes_marks.then(|| lease.inner().marks()).flatten();
+        let marks = deletes_marks
+            .then(|| no_return::marks(lease.inner()))
+            .flatten();
         let release = pin!(async {
             // A nested guarded function may still be running in its own task. If so, the lock is released when that
             // function ends.
@@ -371,7 +380,7 @@ impl Guard {
     /// Turns the success of a job that may have stopped early into an error. Returns whether the run has succeeded.
     pub fn judge<T>(&self, outcome: &mut Result<T, LockError>, is_success: fn(&T) -> bool) -> bool {
         let has_succeeded = outcome.as_ref().is_ok_and(is_success);
-        if has_succeeded && self.lease().inner().may_have_stopped_early() {
+        if has_succeeded && job_run::may_have_stopped_early(self.lease().inner()) {
             *outcome = Err(LockError::ShuttingDown {
                 key: self.request.options.first_key(),
                 elapsed: Duration::ZERO,

@@ -123,7 +123,7 @@ fn check(manager: &ManagerInner, options: &LockOptions) -> Result<Plan, LockErro
     {
         timetable.catch_up = Duration::MAX;
     }
-    if current::find(|lease| Arc::ptr_eq(&lease.inner().quorum, quorum)).is_some() {
+    if current::find(|lease| Arc::ptr_eq(&lease.inner().held.quorum, quorum)).is_some() {
         plan.lock.origin = Origin::Running;
     }
     for key in &plan.lock.keys {

@@ -98,7 +98,7 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
 
     fn encode(&self, value: &W, lease: &LeaseInner) -> Json {
         let (name, value) = (lease.name(), (self.view)(value));
-        let limit = lease.quorum.reserved_memory.max_result_size;
+        let limit = lease.held.quorum.reserved_memory.max_result_size;
         let write = || {
             let json = self.to_json(value).map_err(|_| "it cannot be written as JSON, for example because a map's keys are not strings")?;
             if self.form == Form::AlwaysOk && json.starts_with(br#"{"Ok":{"Err":"#) && is_err(value)

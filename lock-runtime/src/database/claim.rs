@@ -12,7 +12,7 @@ use super::retry::TableLock;
 use super::tries::{FirstStatements, open};
 use super::{Database, DatabaseError, Dialect, Isolation, Session};
 use crate::error::LockError;
-use crate::lease::LeaseInner;
+use crate::lease::{LeaseInner, nesting};
 
 pub(crate) enum Claimed<S> {
     /// The body's transaction is open on this session.
@@ -31,7 +31,7 @@ pub(crate) async fn claim<D: Database>(
     // doing this call's work.
     limits
         .busy_after
-        .take_if(|_| lease.exclusive_chain().nth(1).is_some());
+        .take_if(|_| nesting::exclusive_chain(lease).nth(1).is_some());
     let key = lease.key().clone();
     let claim = Claim {
         lease,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{DatabaseError, Dialect, Session, receipt};
 use crate::lease::LeaseInner;
+use crate::lease::nesting::exclusive_chain;
 use crate::telemetry::{CALL_LINES, log};
 use crate::token::LockOwner;
 use crate::util::random::random;
@@ -41,16 +42,18 @@ pub(super) enum ClaimError {
     Ended,
 }
 
+fn prefixed_keys(lease: &LeaseInner) -> impl Iterator<Item = Arc<str>> {
+    let keys = lease.plan.lock.keys.iter();
+    keys.map(|key| key.prefixed(&lease.context().prefix))
+}
+
 impl Rows {
     /// Collects the keys of the lease and its enclosing locks, except semaphores, and generates a new owner token.
     pub(super) fn of(lease: &LeaseInner) -> Result<Self, DatabaseError> {
         let failed =
             |error| DatabaseError::new(None, format!("cannot create a random owner: {error}"));
         Ok(Self {
-            keys: lease
-                .exclusive_chain()
-                .flat_map(LeaseInner::prefixed_keys)
-                .collect(),
+            keys: exclusive_chain(lease).flat_map(prefixed_keys).collect(),
             own_key: lease.key().prefixed(&lease.context().prefix),
             owner: lease.context().new_owner().map_err(failed)?,
             record_ttl: receipt::ttl(&lease.plan),

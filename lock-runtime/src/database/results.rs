@@ -27,7 +27,8 @@ use super::receipt::{self, Done, Mark, Receipt};
 use super::{Database, Dialect};
 use crate::context::Context;
 use crate::error::{LockError, Redacted};
-use crate::lease::{LeaseInner, MarkTable};
+use crate::lease::LeaseInner;
+use crate::lease::no_return::{self, MarkTable};
 use crate::node::Content;
 use crate::options::Plan;
 use crate::quorum::Marks;
@@ -228,7 +229,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
     async fn pass_point_of_no_return(&self, lease: &LeaseInner) -> Result<(), LockError> {
         let key = self.plan.lock.key.clone();
         let ttl = self.plan.result_ttl();
-        let marks = lease.earlier_marks()?;
+        let marks = no_return::earlier_marks(lease)?;
         let in_redis = marks.read_age(&|| lease.check_valid()).await?;
         if in_redis.is_some() {
             self.in_redis.get_or_init(|| marks);

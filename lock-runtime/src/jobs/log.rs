@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use crate::lease::LeaseInner;
-use crate::lease::job_run::BodyEnd;
+use crate::lease::ending::BodyEnd;
+use crate::lease::job_run::{last_run, run_time};
 use crate::quorum::Schedule;
 use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
@@ -19,11 +20,8 @@ const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
-    if lease.run.started.set(lease.context().runtime.now()).is_ok() {
+    if lease.run.start(lease.context().runtime.now(), due(lease)) {
         lease.context().lifecycle.unlogged_runs.enter();
-    }
-    if let Some(due) = due(lease) {
-        lease.run.due.get_or_init(|| due);
     }
     let name = lease.name();
     if logs_at_info(lease) {
@@ -39,9 +37,7 @@ pub(super) struct EndLine<'a>(&'a LeaseInner);
 impl<'a> EndLine<'a> {
     /// Returns `None` if the run never started, or if its end has been logged.
     pub(super) fn claim(lease: &'a LeaseInner) -> Option<Self> {
-        lease.run.started.get()?;
-        let was_logged = lease.run.is_end_logged.swap(true, Ordering::AcqRel);
-        (!was_logged).then(|| Self(lease))
+        lease.run.claim_end_line().then(|| Self(lease))
     }
 }
 
@@ -53,12 +49,12 @@ impl Drop for EndLine<'_> {
 
 pub(super) fn succeeded(lease: &LeaseInner) {
     // If the database showed the job as already done, the body never started, so there is no run to log.
-    if lease.run.started.get().is_none() {
+    if !lease.run.has_started() {
         return;
     }
     let _line = EndLine::claim(lease);
     let name = lease.name();
-    let took = lease.run_time();
+    let took = run_time(lease);
     let (inner_ran, inner_skipped) = lease.inner_jobs.counts();
     if logs_at_info(lease) {
         log!(info, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
@@ -70,16 +66,14 @@ pub(super) fn succeeded(lease: &LeaseInner) {
 /// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the
 /// run, and it takes effect for the later of the two.
 pub(crate) fn ensure_end(lease: &LeaseInner) {
-    let is_pending = lease.run.awaits_repeat.load(Ordering::SeqCst)
-        || lease.functions.load(Ordering::SeqCst) > 0;
+    let is_pending = lease.run.awaits_repeat() || lease.functions.load(Ordering::SeqCst) > 0;
     if is_pending {
         return;
     }
     let Some(_line) = EndLine::claim(lease) else {
         return;
     };
-    let ended = lease.run.ended.get();
-    let body = ended.map_or(BodyEnd::Cancelled, |end| end.body);
+    let body = lease.ending.body().unwrap_or(BodyEnd::Cancelled);
     let outcome = match body {
         BodyEnd::Returned => "failed",
         BodyEnd::Lost => "lost",
@@ -87,8 +81,8 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
         BodyEnd::Cancelled => "cancelled",
     };
     let name = lease.name();
-    let took = lease.run_time();
-    let lost_its_repeat = lease.run.lost_its_repeat.load(Ordering::Acquire);
+    let took = run_time(lease);
+    let lost_its_repeat = lease.run.lost_its_repeat();
     if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
         // Only the caller has the job's own error.
         stopped_for_shutdown(lease, outcome);
@@ -108,10 +102,8 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
 
 /// Whether an unsuccessful run is an expected part of a shutdown. A panic never is.
 pub(super) fn was_stopped_for_shutdown(lease: &LeaseInner) -> bool {
-    match lease.run.ended.get() {
-        Some(end) => end.was_shutting_down && end.body != BodyEnd::Panicked,
-        None => lease.is_shutting_down(),
-    }
+    let was_for_shutdown = lease.ending.was_for_shutdown();
+    was_for_shutdown.unwrap_or_else(|| lease.is_shutting_down())
 }
 
 pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
@@ -153,13 +145,13 @@ fn is_inner_job(lease: &LeaseInner) -> bool {
 
 fn acquired_at(lease: &LeaseInner) -> SystemTime {
     let now = lease.context().wall_clock.now();
-    now.checked_sub(lease.age()).unwrap_or(now)
+    now.checked_sub(lease.held.age()).unwrap_or(now)
 }
 
 /// Returns when this run was due, or `None` if its tick is a plain number. With `every`, a run is due when the previous
 /// period ends, or immediately if there is no last-run record.
 fn due(lease: &LeaseInner) -> Option<SystemTime> {
-    match (lease.plan.schedule()?, lease.last_run()) {
+    match (lease.plan.schedule()?, last_run(lease)) {
         (Schedule::Every(period), Some(last)) => {
             after(acquired_at(lease), period).checked_sub(last.since_begin())
         }
@@ -170,7 +162,7 @@ fn due(lease: &LeaseInner) -> Option<SystemTime> {
 
 fn due_text(lease: &LeaseInner) -> String {
     let tick = lease.plan.schedule().map_or(0, |it| it.job().tick);
-    let due = lease.run.due.get().copied();
+    let due = lease.run.due();
     due.map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
 }
 
@@ -180,14 +172,17 @@ fn reason(lease: &LeaseInner) -> &'static str {
         _ => MAX_ON_TIME_DELAY,
     };
     let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > on_time);
-    if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
+    if is_late && lease.run.is_takeover() {
         return "takeover";
     }
-    if lease.run.is_retry.load(Ordering::Acquire) {
+    if lease.run.is_retry() {
         return "retry";
     }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.
-    match (is_late, lease.last_run().is_none() && lease.was_granted()) {
+    match (
+        is_late,
+        last_run(lease).is_none() && lease.held.was_granted(),
+    ) {
         (true, true) => "late catch-up without an earlier record",
         (true, false) => "late catch-up",
         (false, true) => "no earlier record",

@@ -9,8 +9,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 
-use super::{Lease, LeaseInner, current};
+use super::{Lease, LeaseInner, current, nesting};
 use crate::error::LockError;
+use crate::quorum::{Grant, Marks};
 use crate::telemetry::{CALL_LINES, ResultOutcome, SETTING_LINES, log, log_or_print, report};
 
 /// The state of a lease's point of no return.
@@ -48,148 +49,150 @@ impl fmt::Debug for dyn MarkTable {
     }
 }
 
+const EARLIER_CALL: &str = "an earlier call has passed its point of no return, and has no result";
+const OWN_CALL: &str = "the function has passed its point of no return, and has no result";
+
 const AFTER_NOTHING_HAPPENED: &str = "`point_of_no_return` cannot follow `nothing_happened`; return an error, and call the function again";
 
 const IN_TRANSACTION: &str = "`point_of_no_return` cannot write its mark inside a transaction that has `isolation` or `once_per`, can run without Redis, or uses SQLite. \
     Pass the point first, and then call the function with `transaction`";
 
-impl Lease {
-    /// Implements [`point_of_no_return`](Self::point_of_no_return).
-    pub(super) async fn pass_once(&self) -> Result<(), LockError> {
-        let state = &self.0.no_return;
-        let outcome = state.outcome.get_or_init(Box::default);
-        let outcome = outcome.get_or_init(|| self.mark()).await.clone();
-        if state.has_called_nothing_happened.load(Ordering::Acquire) {
-            return Err(self.0.invalid(AFTER_NOTHING_HAPPENED));
-        }
-        outcome
-    }
-
-    /// Implements [`nothing_happened`](Self::nothing_happened).
-    pub(super) async fn withdraw_mark(&self) -> Result<(), LockError> {
-        let inner = self.inner();
-        let state = &self.0.no_return;
-        state
-            .has_called_nothing_happened
-            .store(true, Ordering::Release);
-        let outcome = state.outcome.get_or_init(Box::default);
-        let not_passed = || async { Err(inner.invalid(AFTER_NOTHING_HAPPENED)) };
-        if outcome.get_or_init(not_passed).await.is_err() {
-            return Ok(());
-        }
-        match (state.table.get(), inner.marks()) {
-            // `shared` makes the boxed future `Sync`, so that the guarded function's future can be `Sync` too.
-            (Some(table), _) => Arc::clone(table).withdraw().shared().await?,
-            (None, Some(marks)) => marks.withdraw(inner.plan.result_ttl()).await?,
-            (None, None) => return Err(inner.lost("it was released")),
-        }
-        state.is_withdrawn.store(true, Ordering::Release);
-        Ok(())
-    }
-
-    async fn mark(&self) -> Result<(), LockError> {
-        let inner = self.inner();
-        let key = self.0.key().clone();
-        if let Some(reason) = inner.plan.no_return_error() {
-            return Err(inner.invalid(reason));
-        }
-        if let Some(table) = inner.no_return.table.get()
-            && inner.runs_transaction_that_excludes_marks(table.is_in_sqlite())
-        {
-            return Err(inner.invalid(IN_TRANSACTION));
-        }
-        inner.warn_of_mark_in_redis();
-        inner.check_valid()?;
-        let is_first = !inner
-            .no_return
-            .has_requested_mark
-            .swap(true, Ordering::AcqRel);
-        let marked = match (inner.no_return.table.get(), inner.marks()) {
-            (Some(table), _) if is_first => Arc::clone(table).mark(inner).shared().await,
-            (None, Some(marks)) if is_first => {
-                marks
-                    .store(inner.plan.result_ttl(), &|| inner.check_valid())
-                    .await
-            }
-            _ => {
-                let reason = "an earlier `point_of_no_return` was cancelled before it had stored the in-doubt marker; call the function again";
-                return Err(LockError::no_quorum(&key, reason, Vec::new()));
-            }
-        };
-        match marked {
-            Ok(()) => inner.pass_point(),
-            Err(LockError::InDoubt { .. }) => inner.report_doubt(
-                "an earlier call has passed its point of no return, and has no result",
-            ),
-            Err(_) => {}
-        }
-        marked
-    }
-}
-
-impl LeaseInner {
-    pub(crate) fn check_valid(&self) -> Result<(), LockError> {
-        self.left().map(drop).map_err(|end| self.lost_error(end))
-    }
-
+impl NoReturn {
     #[cfg(feature = "remember")]
     pub(crate) fn keep_marks_in(&self, table: Arc<dyn MarkTable>) {
-        self.no_return.table.get_or_init(|| AssertUnwindSafe(table));
+        self.table.get_or_init(|| AssertUnwindSafe(table));
     }
 
     pub(crate) fn exclude_marks(&self, is_in_sqlite: bool) {
-        self.no_return.excludes_marks.get_or_init(|| is_in_sqlite);
-    }
-
-    /// Whether this thread is running a transaction under this lease that would block the write of the lease's
-    /// in-doubt marker, or fail to commit after it. That applies with SQLite, `isolation` or `redis = optional`, because
-    /// the transaction has claimed the marker's row. `is_in_sqlite` says whether the marker is stored in SQLite.
-    fn runs_transaction_that_excludes_marks(&self, is_in_sqlite: bool) -> bool {
-        let excludes = |lease: &&Arc<Lease>| {
-            lease.0.no_return.excludes_marks.get() == Some(&is_in_sqlite)
-                && lease.0.chain().any(|outer| std::ptr::eq(outer, self))
-        };
-        current::find(excludes).is_some()
-    }
-
-    /// Whether the function has passed its point of no return and not withdrawn the marker. If so, the key stays in
-    /// doubt unless the function succeeds.
-    pub(super) fn leaves_mark(&self) -> bool {
-        self.is_past_no_return() && !self.no_return.is_withdrawn.load(Ordering::Acquire)
-    }
-
-    fn invalid(&self, reason: &str) -> LockError {
-        LockError::invalid_call(self.key(), reason)
-    }
-
-    fn warn_of_mark_in_redis(&self) {
-        let name = self.name();
-        if self.plan.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
-            log!(
-                warn,
-                name,
-                "with `transaction`, the in-doubt marker of a point of no return is only in Redis; use `database` without `transaction`"
-            );
-        }
+        self.excludes_marks.get_or_init(|| is_in_sqlite);
     }
 
     /// Whether the function has tried to write an in-doubt marker, in which case the nodes may have one for its key.
     pub(crate) fn has_requested_mark(&self) -> bool {
-        self.no_return.has_requested_mark.load(Ordering::Acquire)
+        self.has_requested_mark.load(Ordering::Acquire)
     }
 
     /// Whether `point_of_no_return` has told the body of an earlier call's marker, or has found that there is none.
     pub(crate) fn knows_of_earlier_mark(&self) -> bool {
-        let outcome = self.no_return.outcome.get().and_then(|cell| cell.get());
+        let outcome = self.outcome.get().and_then(|cell| cell.get());
         matches!(outcome, Some(Ok(()) | Err(LockError::InDoubt { .. })))
     }
+}
 
-    pub(crate) fn report_doubt(&self, reason: &'static str) {
-        let name = self.name();
-        self.metrics.result(ResultOutcome::InDoubt);
-        if let Some(left_out) = CALL_LINES.may_log(name, reason) {
-            report(move || log_or_print!(error, name, reason, left_out, "key in doubt"));
+/// Implements [`Lease::point_of_no_return`].
+pub(super) async fn pass_once(lease: &LeaseInner) -> Result<(), LockError> {
+    let state = &lease.no_return;
+    let outcome = state.outcome.get_or_init(Box::default);
+    let outcome = outcome.get_or_init(|| mark(lease)).await.clone();
+    if state.has_called_nothing_happened.load(Ordering::Acquire) {
+        return Err(LockError::invalid_call(lease.key(), AFTER_NOTHING_HAPPENED));
+    }
+    outcome
+}
+
+/// Implements [`Lease::nothing_happened`].
+pub(super) async fn withdraw_mark(lease: &LeaseInner) -> Result<(), LockError> {
+    let state = &lease.no_return;
+    state
+        .has_called_nothing_happened
+        .store(true, Ordering::Release);
+    let outcome = state.outcome.get_or_init(Box::default);
+    let not_passed = || async { Err(LockError::invalid_call(lease.key(), AFTER_NOTHING_HAPPENED)) };
+    if outcome.get_or_init(not_passed).await.is_err() {
+        return Ok(());
+    }
+    match (state.table.get(), marks(lease)) {
+        // `shared` makes the boxed future `Sync`, so that the guarded function's future can be `Sync` too.
+        (Some(table), _) => Arc::clone(table).withdraw().shared().await?,
+        (None, Some(marks)) => marks.withdraw(lease.plan.result_ttl()).await?,
+        (None, None) => return Err(lease.lost("it was released")),
+    }
+    state.is_withdrawn.store(true, Ordering::Release);
+    Ok(())
+}
+
+async fn mark(lease: &LeaseInner) -> Result<(), LockError> {
+    let (state, key) = (&lease.no_return, lease.key());
+    if let Some(reason) = lease.plan.no_return_error() {
+        return Err(LockError::invalid_call(key, reason));
+    }
+    if let Some(table) = state.table.get()
+        && runs_transaction_that_excludes_marks(lease, table.is_in_sqlite())
+    {
+        return Err(LockError::invalid_call(key, IN_TRANSACTION));
+    }
+    warn_of_mark_in_redis(lease);
+    lease.check_valid()?;
+    let is_first = !state.has_requested_mark.swap(true, Ordering::AcqRel);
+    let marked = match (state.table.get(), marks(lease)) {
+        (Some(table), _) if is_first => Arc::clone(table).mark(lease).shared().await,
+        (None, Some(marks)) if is_first => {
+            let ttl = lease.plan.result_ttl();
+            marks.store(ttl, &|| lease.check_valid()).await
         }
+        _ => {
+            let reason = "an earlier `point_of_no_return` was cancelled before it had stored the in-doubt marker; call the function again";
+            return Err(LockError::no_quorum(key, reason, Vec::new()));
+        }
+    };
+    match marked {
+        Ok(()) => nesting::pass_point(lease),
+        Err(LockError::InDoubt { .. }) => report_doubt(lease, EARLIER_CALL),
+        Err(_) => {}
+    }
+    marked
+}
+
+/// Returns a handle to the key's in-doubt markers on the nodes. Returns `None` after the release, or if the lock has no
+/// fencing token.
+pub(crate) fn marks(lease: &LeaseInner) -> Option<Marks> {
+    lease.held.read(lease.key(), Grant::marks)
+}
+
+/// Returns a handle to the in-doubt markers that earlier calls left on the nodes. It cannot write one.
+pub(crate) fn earlier_marks(lease: &LeaseInner) -> Result<Marks, LockError> {
+    let reason = "cannot look for an in-doubt marker";
+    let marks = lease.held.read(lease.key(), Grant::earlier_marks);
+    marks.ok_or_else(|| LockError::no_quorum(lease.key(), reason, Vec::new()))
+}
+
+/// Whether this thread is running a transaction under the lease that would block the write of its in-doubt marker, or fail
+/// to commit after it. That applies with SQLite, `isolation` or `redis = optional`, because the transaction has claimed the
+/// marker's row. `is_in_sqlite` says whether the marker is stored in SQLite.
+fn runs_transaction_that_excludes_marks(lease: &LeaseInner, is_in_sqlite: bool) -> bool {
+    let excludes = |running: &&Arc<Lease>| {
+        running.0.no_return.excludes_marks.get() == Some(&is_in_sqlite)
+            && running.0.chain().any(|outer| std::ptr::eq(outer, lease))
+    };
+    current::find(excludes).is_some()
+}
+
+fn warn_of_mark_in_redis(lease: &LeaseInner) {
+    let name = lease.name();
+    if lease.plan.has_transaction() && SETTING_LINES.may_log(name, "mark").is_some() {
+        log!(
+            warn,
+            name,
+            "with `transaction`, the in-doubt marker of a point of no return is only in Redis; use `database` without `transaction`"
+        );
+    }
+}
+
+/// Reports a function that has passed its point of no return, and has neither withdrawn the marker nor succeeded.
+pub(super) fn report_left_mark(lease: &LeaseInner) {
+    if lease.nesting.is_past_no_return()
+        && !lease.no_return.is_withdrawn.load(Ordering::Acquire)
+        && !lease.ending.has_succeeded()
+    {
+        report_doubt(lease, OWN_CALL);
+    }
+}
+
+pub(crate) fn report_doubt(lease: &LeaseInner, reason: &'static str) {
+    let name = lease.name();
+    lease.held.metrics.result(ResultOutcome::InDoubt);
+    if let Some(left_out) = CALL_LINES.may_log(name, reason) {
+        report(move || log_or_print!(error, name, reason, left_out, "key in doubt"));
     }
 }
 

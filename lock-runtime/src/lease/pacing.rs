@@ -25,10 +25,12 @@ impl RenewalPacing {
     /// Queues a lease for renewal. Its urgency is the midpoint of its remaining time, so a short lease overtakes long
     /// ones, but leases that keep failing cannot delay another lease until it expires.
     pub(super) fn add(&mut self, lease: &Arc<LeaseInner>, now: Instant) {
-        let urgency = now.checked_add(lease.peek_remaining() / 2).unwrap_or(now);
-        let late = now.checked_add(lease.plan.lock.ttl / 6).unwrap_or(now);
+        let urgency = now
+            .checked_add(lease.held.peek_remaining() / 2)
+            .unwrap_or(now);
+        let late = now.checked_add(lease.held.ttl / 6).unwrap_or(now);
         self.waiting
-            .insert((urgency, lease.ticket), (Arc::downgrade(lease), late));
+            .insert((urgency, lease.held.ticket), (Arc::downgrade(lease), late));
     }
 
     /// Takes the most urgent lease if a slot is free, and records whether it is late. Call
@@ -39,12 +41,12 @@ impl RenewalPacing {
                 first.remove();
                 continue;
             };
-            if self.used_slots >= max_in_flight(lease.quorum.node_timeout) {
+            if self.used_slots >= max_in_flight(lease.held.quorum.node_timeout) {
                 return None;
             }
             let (_, late) = first.remove();
             self.used_slots += weight(&lease);
-            self.set_late((late < now && !self.has_failed).then_some(&lease.quorum));
+            self.set_late((late < now && !self.has_failed).then_some(&lease.held.quorum));
             return Some(lease);
         }
         self.set_late(None);
@@ -54,7 +56,7 @@ impl RenewalPacing {
     /// Whether the renewal that has just been taken may wait for admission. Such renewals occupy at most half of the
     /// slots, so that they never block an urgent one.
     pub(super) fn may_wait(&self, lease: &LeaseInner) -> bool {
-        self.used_slots <= max_in_flight(lease.quorum.node_timeout) / 2
+        self.used_slots <= max_in_flight(lease.held.quorum.node_timeout) / 2
     }
 
     pub(super) fn finished(&mut self, lease: &LeaseInner, has_failed: bool) {
@@ -80,10 +82,6 @@ impl Drop for RenewalPacing {
 
 /// Returns how many slots a renewal of this lease occupies.
 fn weight(lease: &LeaseInner) -> usize {
-    lease
-        .plan
-        .lock
-        .keys
-        .len()
-        .min(lease.max_concurrent_renewals())
+    let keys = lease.plan.lock.keys.len();
+    keys.min(lease.held.max_concurrent_renewals())
 }

@@ -1,14 +1,15 @@
 //! Stores the result of a function with `remember` as part of releasing its lock.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::lease::LeaseInner;
 use crate::local_queue::Turn;
-use crate::node::{Content, Kind, StoredValue};
+use crate::node::{Content, Kind, Lookup, StoredValue};
+use crate::options::Plan;
 use crate::quorum::{Grant, Proposed};
-use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print, report};
+use crate::telemetry::{CALL_LINES, CallMetrics, ResultOutcome, log_or_print, report};
 
 /// Receives the stored result if the nodes chose another run's result. Otherwise, the channel closes once the caller
 /// may return its own.
@@ -16,28 +17,42 @@ pub(crate) type Chosen = oneshot::Receiver<Arc<Content>>;
 
 /// A successful function's result that has not been stored yet.
 #[derive(Debug)]
-pub(super) struct FreshResult {
+pub(crate) struct FreshResult {
     content: Arc<Content>,
+    ttl: Duration,
+    /// The queued callers with this lookup get the result too.
+    lookup: Option<Lookup>,
+    /// Whether the key's in-doubt markers are deleted once the nodes have confirmed the result.
+    pub(super) deletes_marks: bool,
     caller: oneshot::Sender<Arc<Content>>,
 }
 
 impl FreshResult {
-    pub(super) fn new(content: Content) -> (Self, Chosen) {
-        let content = Arc::new(content);
+    pub(crate) fn new(content: Content, plan: &Plan) -> (Self, Chosen) {
         let (caller, chosen) = oneshot::channel();
-        (Self { content, caller }, chosen)
+        let result = Self {
+            content: Arc::new(content),
+            ttl: plan.result_ttl(),
+            lookup: plan.policy().lookup,
+            deletes_marks: false,
+            caller,
+        };
+        (result, chosen)
     }
 
     /// Queues the release that stores the result, and awaits the outcome in a background task that outlives the caller.
     /// That task keeps the turn, so no queued caller runs the function while the result is still undecided.
-    pub(super) fn store(self, lease: &LeaseInner, turn: Option<Turn>, grant: Grant, is_held: bool) {
-        let plan = &lease.plan;
-        let metrics = lease.metrics.clone();
-        let name = plan.lock.name;
-        let lookup = plan.policy().lookup;
+    pub(super) fn store(
+        self,
+        name: &'static str,
+        metrics: CallMetrics,
+        turn: Option<Turn>,
+        grant: Grant,
+        is_held: bool,
+    ) {
         let quorum = Arc::clone(&grant.quorum);
-        let marks = grant.marks().filter(|_| lease.has_requested_mark());
-        let mut storing = grant.store(Arc::clone(&self.content), plan.result_ttl(), is_held);
+        let marks = grant.marks().filter(|_| self.deletes_marks);
+        let mut storing = grant.store(Arc::clone(&self.content), self.ttl, is_held);
         Arc::clone(&quorum.context).runtime.spawn(async move {
             let (outcome, result) = match storing.outcome().await {
                 Proposed::Chosen(chosen) if chosen.content != self.content => {
@@ -56,7 +71,7 @@ impl FreshResult {
             log(name, outcome);
             let chosen = Arc::clone(&result.content);
             if let Some(turn) = turn {
-                turn.record_done(lookup, &StoredValue::Result(result));
+                turn.record_done(self.lookup, &StoredValue::Result(result));
             }
             if outcome == ResultOutcome::Superseded {
                 let _ = self.caller.send(chosen);

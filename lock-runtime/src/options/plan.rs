@@ -77,15 +77,6 @@ pub(crate) struct StoredWork {
 }
 
 impl LockSettings {
-    /// Whether the call can run without the nodes, which includes `redis = unused`.
-    pub(crate) fn redis_is_optional(&self) -> bool {
-        self.redis >= RedisUse::Optional
-    }
-
-    pub(crate) fn redis_is_unused(&self) -> bool {
-        self.redis == RedisUse::Unused
-    }
-
     /// Returns how long a transaction may wait for its slot under an enclosing lock, and then again for its rows.
     pub(crate) fn database_timeout(&self) -> Duration {
         let wait = self.wait.unwrap_or(MAX_DATABASE_TIMEOUT);
@@ -146,7 +137,7 @@ impl Plan {
     pub(crate) fn no_return_error(&self) -> Option<&'static str> {
         if self.stored().is_none() || self.on_cancel != OnCancel::Finish {
             Some("`point_of_no_return` needs `remember`, and does not work with `on_cancel = stop`")
-        } else if self.lock.redis_is_optional() || self.lock.keys.len() > 1 {
+        } else if self.lock.redis.is_optional() || self.lock.keys.len() > 1 {
             Some(
                 "`point_of_no_return` does not work with `redis = optional` or several keys; use one key, and `database` without `transaction`",
             )
@@ -167,6 +158,6 @@ impl Plan {
     /// Whether the call's rows stay locked from the claim to the commit. A payment that needs the nodes locks them too, so
     /// that it excludes those that run without the nodes.
     pub(crate) fn locks_rows(&self) -> bool {
-        self.lock.redis_is_optional() || self.is_once_per()
+        self.lock.redis.is_optional() || self.is_once_per()
     }
 }

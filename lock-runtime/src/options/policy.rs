@@ -117,7 +117,7 @@ impl Policy<'_> {
             ttl: self.lock.ttl,
             fenced: self.lock.fenced,
             origin: self.lock.origin,
-            redis_is_optional: self.lock.redis_is_optional(),
+            redis_is_optional: self.lock.redis.is_optional(),
             has_priority: self.has_priority,
             // A lookup rules out a handover, because only the nodes can perform it.
             alone: self.lock.keys.len() == 1 && self.lookup.is_none(),

@@ -26,7 +26,7 @@ use std::time::Duration;
 use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::key::LockKey;
-use crate::lease::LeaseInner;
+use crate::lease::{LeaseInner, no_return};
 use crate::manager::LockRequest;
 use crate::node::{Content, Kind, StoredValue};
 use crate::options::{LockOptions, Plan, Storage};
@@ -134,7 +134,7 @@ impl Outcome for Nodes {
                 .map(drop)
                 .map_err(|end| lease.not_started_error(end))
         };
-        let marks = lease.earlier_marks().map_err(NotRun::Error)?;
+        let marks = no_return::earlier_marks(lease).map_err(NotRun::Error)?;
         let earlier_mark = Box::pin(async move { marks.read_age(&check_lease).await }).await;
         let earlier_mark = earlier_mark.map_err(NotRun::Error)?;
         Ok((Self { earlier_mark }, ()))
@@ -146,9 +146,9 @@ impl Store for Nodes {
 
     async fn store(self, lease: &LeaseInner, json: Option<Json>) -> Result<Success, LockError> {
         if let Some(age) = self.earlier_mark
-            && !lease.knows_of_earlier_mark()
+            && !lease.no_return.knows_of_earlier_mark()
         {
-            lease.report_doubt(RETURNED_EARLY);
+            no_return::report_doubt(lease, RETURNED_EARLY);
             let key = lease.key().clone();
             return Err(LockError::InDoubt { key, age });
         }

@@ -12,7 +12,7 @@ use crate::database::results::ResultRow;
 use crate::database::{Database, SharedDatabase, receipt};
 use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
-use crate::lease::LeaseInner;
+use crate::lease::{LeaseInner, no_return};
 use crate::manager::LockRequest;
 use crate::options::Storage;
 use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print};
@@ -68,7 +68,7 @@ impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
             if let Some(result) = found.map_err(NotRun::Error)? {
                 return Err(NotRun::Stored(result.into()));
             }
-            lease.keep_marks_in(row.clone());
+            lease.no_return.keep_marks_in(row.clone());
             Ok((OpenRow(row), ()))
         })
     }
@@ -94,7 +94,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 (ResultOutcome::Superseded, success, Some(reason))
             }
             Err(refusal @ (LockError::InDoubt { .. } | LockError::Conflict { .. })) => {
-                lease.report_doubt(RETURNED_EARLY);
+                no_return::report_doubt(lease, RETURNED_EARLY);
                 return Err(refusal);
             }
             Err(error) => {
@@ -109,7 +109,7 @@ impl<D: Database + Send + 'static> Store for OpenRow<D> {
                 (ResultOutcome::Unconfirmed, success, Some(reason))
             }
         };
-        lease.metrics.result(outcome);
+        lease.held.metrics.result(outcome);
         if let Some(reason) = reason
             && let Some(left_out) = CALL_LINES.may_log(name, outcome.label())
         {

@@ -2,7 +2,6 @@
 //! with its idempotency record, if it has one.
 
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 
 use futures_util::future::{Either, select};
 use tokio::sync::oneshot;
@@ -75,15 +74,15 @@ impl<D: Database> Outcome for TransactionIn<'_, D> {
                     LockError::TransactionRefused { .. } | LockError::Unreadable { .. }
                 )
             });
-            lease
-                .waits_for_database
-                .store(is_transient, Ordering::Release);
+            if is_transient {
+                lease.transactions.wait_for_database();
+            }
             match claimed.map_err(NotRun::Error)? {
                 Claimed::Open(open, rows) => {
-                    lease.start_max_hold();
+                    lease.held.start_max_hold(&lease.plan.lock);
                     let is_in_sqlite = open.dialect() == Dialect::Sqlite;
                     if is_in_sqlite || lease.plan.locks_rows() || self.1.is_some() {
-                        lease.exclude_marks(is_in_sqlite);
+                        lease.no_return.exclude_marks(is_in_sqlite);
                     }
                     let (sender, session) = oneshot::channel();
                     let transaction = Transaction {
@@ -162,7 +161,7 @@ impl<S: Session> Store for Transaction<S> {
             return Err(refused(key, "the function has kept its connection"));
         };
         commit(&mut session, &self.rows, lease, json).await?;
-        lease.metrics.result(ResultOutcome::Fresh);
+        lease.held.metrics.result(ResultOutcome::Fresh);
         Ok(Success::Committed)
     }
 

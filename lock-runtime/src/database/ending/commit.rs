@@ -161,7 +161,7 @@ pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) ->
 
 fn may_be_idle_timeout(lease: &LeaseInner, error: &DatabaseError) -> bool {
     let plan = &lease.plan;
-    plan.locks_rows() && lease.age() >= plan.lock.ttl && Cause::of(error) == Cause::Down
+    plan.locks_rows() && lease.held.age() >= plan.lock.ttl && Cause::of(error) == Cause::Down
 }
 
 fn add_idle_timeout_hint(lease: &LeaseInner, mut error: DatabaseError) -> DatabaseError {
@@ -183,7 +183,7 @@ fn claim_error(lease: &LeaseInner, cause: ClaimError) -> LockError {
         }
         ClaimError::Ended => lease.lost(ENDED_EARLY_REASON),
         ClaimError::Lost => {
-            lease.lose(Loss::Taken);
+            lease.held.lose(Loss::Taken);
             lease.lost(CLAIM_LOST_REASON)
         }
     }

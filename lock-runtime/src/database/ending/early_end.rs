@@ -8,7 +8,7 @@ use crate::database::limits::{Limits, discard_on_timeout};
 use crate::database::receipt::{Mark, Stored, split_number};
 use crate::database::statements::PROBE_TRANSACTION;
 use crate::database::{DatabaseError, Dialect, Session};
-use crate::lease::LeaseInner;
+use crate::lease::{LeaseInner, no_return};
 use crate::telemetry::{CALL_LINES, log};
 
 /// Returns whether a body with `remember` has definitely ended its PostgreSQL transaction.
@@ -48,7 +48,7 @@ pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner
     let marked = limits.with_timeout(write_mark(session, lease)).await;
     let name = lease.name();
     match discard_on_timeout(marked, session) {
-        Ok(()) => lease.report_doubt("the function has ended its transaction early"),
+        Ok(()) => no_return::report_doubt(lease, "the function has ended its transaction early"),
         Err(error) => {
             if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
                 log!(error, name, %error, left_out, "transaction ended early, and a retry may repeat its work");

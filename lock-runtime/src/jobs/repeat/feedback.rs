@@ -4,7 +4,6 @@
 use std::collections::{HashMap, HashSet};
 use std::mem::DropGuard;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -16,7 +15,7 @@ use tokio::time::timeout;
 use crate::error::LockError;
 use crate::jobs::log;
 use crate::key::LockKey;
-use crate::lease::{Lease, LeaseInner, current};
+use crate::lease::{Lease, LeaseInner, current, job_run};
 use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
 use crate::options::Plan;
@@ -69,16 +68,15 @@ pub(crate) struct JobReport {
 struct AwaitedRun(Arc<LeaseInner>);
 
 impl AwaitedRun {
-    fn new(lease: &Lease) -> Self {
-        let run = &lease.inner().run;
-        run.awaits_repeat.store(true, Ordering::SeqCst);
+    fn new(lease: &Lease, is_retry: bool) -> Self {
+        lease.inner().run.join_repeat(is_retry);
         Self(lease.shared())
     }
 }
 
 impl Drop for AwaitedRun {
     fn drop(&mut self) {
-        self.0.run.awaits_repeat.store(false, Ordering::SeqCst);
+        self.0.run.leave_repeat();
         log::ensure_end(&self.0);
     }
 }
@@ -87,9 +85,9 @@ impl Drop for AwaitedRun {
 fn mark_abandoned(reports: &Reports) {
     for report in reports.by_job.locked().values() {
         if let Ok((lease, _)) = &report.acquired
-            && lease.run.ended.get().is_none()
+            && lease.ending.body().is_none()
         {
-            lease.run.lost_its_repeat.store(true, Ordering::Release);
+            lease.run.lose_repeat();
         }
     }
 }
@@ -98,8 +96,7 @@ impl JobReport {
     /// Whether the job got its lock, but its body could not start because of a transient error in opening its
     /// transaction, typically a database outage.
     pub(super) fn waits_for_database(&self) -> bool {
-        let waits = |lease: &LeaseInner| lease.waits_for_database.load(Ordering::Acquire);
-        matches!(&self.acquired, Ok((lease, _)) if waits(lease))
+        matches!(&self.acquired, Ok((lease, _)) if lease.transactions.waits_for_database())
     }
 }
 
@@ -233,21 +230,18 @@ impl Reports {
         plan: &Plan,
         acquired: &Result<Lease, NotAcquired>,
     ) {
+        let at = manager.context.runtime.now();
+        let awaited = |lease| AwaitedRun::new(lease, self.is_retry(plan, at));
         let report = JobReport {
             manager: Arc::clone(manager),
             plan: plan.clone(),
-            at: manager.context.runtime.now(),
+            at,
             acquired: match acquired {
-                Ok(lease) => Ok((lease.shared(), lease.inner().last_run())),
+                Ok(lease) => Ok((lease.shared(), job_run::last_run(lease.inner()))),
                 Err(error) => Err(error.clone()),
             },
-            _run: acquired.as_ref().ok().map(AwaitedRun::new),
+            _run: acquired.as_ref().ok().map(awaited),
         };
-        if let Ok(lease) = acquired
-            && self.is_retry(plan, report.at)
-        {
-            lease.inner().run.is_retry.store(true, Ordering::Release);
-        }
         let mut by_job = self.by_job.locked();
         // If the closure calls a job twice, a skipped call must not overwrite the report of a run.
         if acquired.is_ok()

@@ -384,7 +384,7 @@ async fn only_a_rejected_call_continues_without_redis() {
         plan.lock.redis = RedisUse::Optional;
         let metrics = inner.meters.of("test");
         let lease = inner.acquirer.acquire_lease(plan, &metrics, &mut 0).await;
-        lease.expect("it needs no node").inner().was_granted()
+        lease.expect("it needs no node").inner().held.was_granted()
     };
     let _load = world.overload().await;
     let calls = (0..50).map(|number| was_granted(format!("k{number}")));

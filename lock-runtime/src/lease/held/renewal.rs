@@ -3,15 +3,14 @@
 //! A renewal without a majority after `node_timeout` counts as failed, so its retry never waits for a dead server. If its
 //! votes arrive later, they still extend or end the lease.
 
-use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 
-use super::LeaseInner;
+use super::Held;
 use crate::error::{Listed, NodeVote};
-use crate::lease::renewer::schedule_renewal;
+use crate::lease::renewer::renewal_delay;
 use crate::quorum::expiry::End;
 use crate::quorum::rules::validity;
 use crate::quorum::{RenewalRound, Renewed, max_in_flight};
@@ -25,22 +24,27 @@ const MAX_LATE_RENEWALS: usize = 4;
 /// retry.
 const RESERVE_TIMEOUTS: u32 = 8;
 
-impl LeaseInner {
-    /// Renews all locks, and returns whether the outcome is conclusive: `true` if the lease was renewed or has ended,
-    /// and `false` if the vote was undecided, for example because too few nodes responded in time.
+/// A renewal that has timed out, and whose votes are still arriving.
+pub(in crate::lease) type LateRenewal = Opaque<Vec<RenewalRound>>;
+
+impl Held {
+    /// Renews all locks, and returns whether the outcome is conclusive: `true` if they were renewed or are lost, and
+    /// `false` if the vote was undecided, for example because too few nodes responded in time. Returns `None` if the lock
+    /// had ended before, or was released meanwhile.
     ///
     /// Admission control may delay the requests until `send_by`.
-    pub(crate) async fn renew(self: &Arc<Self>, send_by: Option<Instant>) -> bool {
-        let Some(until) = self.deadline() else {
-            return true;
-        };
+    pub(in crate::lease) async fn renew(
+        &self,
+        send_by: Option<Instant>,
+    ) -> Option<(bool, Option<LateRenewal>)> {
+        let until = self.deadline()?;
         let renewals: Vec<_> = {
             let state = self.state();
             let grants = state.grants.iter();
             grants.map(|(_, grant)| grant.renewal()).collect()
         };
         let renewals = renewals.into_iter().map(|mut renewal| {
-            renewal.is_optional = self.plan.lock.redis_is_optional();
+            renewal.is_optional = self.redis.is_optional();
             renewal.run(send_by, until, &self.tenure)
         });
         let limit = self.max_concurrent_renewals();
@@ -53,36 +57,32 @@ impl LeaseInner {
             renewals.collect().await
         };
         if self.tenure.expiry.end() == Some(End::Released) {
-            return true;
+            return None;
         }
         let is_late = !rounds.iter().all(RenewalRound::is_decided);
         let is_conclusive = self.record_renewal(rounds.iter().map(RenewalRound::result).collect());
-        self.notify_if_ended();
-        if is_late && !is_conclusive {
-            self.expect_late_votes(Opaque::new(rounds));
-        }
-        is_conclusive
+        let late = (is_late && !is_conclusive).then(|| self.keep_late(rounds));
+        Some((is_conclusive, late.flatten()))
     }
 
     /// Returns until when the next renewal can wait for admission, which leaves it at least a third of the TTL. Returns
     /// `None` if it cannot wait.
     pub(in crate::lease) fn latest_renewal(&self) -> Option<Instant> {
-        let ttl = self.plan.lock.ttl;
+        let ttl = self.ttl;
         let reserve = self
             .quorum
             .node_timeout
             .saturating_mul(RESERVE_TIMEOUTS)
             .max(ttl / 3);
         let spare = ttl.checked_sub(reserve)?.checked_sub(self.used_ttl())?;
-        self.context().runtime.now().checked_add(spare)
+        self.now().checked_add(spare)
     }
 
     /// How much of the TTL has passed since the last confirmed request.
     pub(in crate::lease) fn used_ttl(&self) -> Duration {
         let confirmed_at = self.state().confirmed_at;
-        self.context()
-            .runtime
-            .since(confirmed_at.unwrap_or(self.acquired))
+        let since = confirmed_at.unwrap_or(self.acquired);
+        self.quorum.context.runtime.since(since)
     }
 
     /// Whether another renewal would only queue behind an earlier one.
@@ -92,15 +92,46 @@ impl LeaseInner {
             .any(|rounds| rounds.iter().any(RenewalRound::blocks_retry))
     }
 
-    fn expect_late_votes(self: &Arc<Self>, rounds: Opaque<Vec<RenewalRound>>) {
-        let mut state = self.state();
-        if state.late_renewals.len() < MAX_LATE_RENEWALS {
-            state.late_renewals.push(rounds.clone());
-            drop(state);
-            self.context()
-                .runtime
-                .spawn(count_late_votes(Arc::downgrade(self), rounds));
+    /// Keeps the rounds of a renewal that has timed out, unless too many are waiting for their votes.
+    fn keep_late(&self, rounds: Vec<RenewalRound>) -> Option<LateRenewal> {
+        let late = &mut self.state().late_renewals;
+        let rounds = (late.len() < MAX_LATE_RENEWALS).then(|| Opaque::new(rounds))?;
+        late.push(rounds.clone());
+        Some(rounds)
+    }
+
+    /// Applies the votes that have arrived after a timeout. Returns whether they were conclusive.
+    pub(in crate::lease) fn record_late_votes(&self, rounds: &LateRenewal) -> bool {
+        let is_other = |other: &LateRenewal| other.as_ptr() != rounds.as_ptr();
+        self.state().late_renewals.retain(is_other);
+        let results: Vec<_> = rounds.iter().map(RenewalRound::result).collect();
+        let is_renewed = results.iter().all(|it| matches!(it, Renewed::Since(_)));
+        // Any other result was already recorded at the timeout.
+        let counts =
+            (is_renewed || results.contains(&Renewed::Taken)) && !self.peek_remaining().is_zero();
+        if counts {
+            self.record_renewal(results);
         }
+        counts
+    }
+
+    /// Returns when the renewer must next check this lock: after the `renewal` delay or at the deadline, whichever comes
+    /// first. A lock that is not renewed is checked only at its deadline. Returns `None` if no time is left.
+    pub(in crate::lease) fn next_check(&self, now: Instant, renewal: Duration) -> Option<Instant> {
+        let left = self.tenure.expiry.remaining(now);
+        let delay = if self.is_renewed {
+            left.min(renewal)
+        } else {
+            left
+        };
+        now.checked_add(delay).filter(|_| !left.is_zero())
+    }
+
+    pub(in crate::lease) fn first_check(&self) -> Instant {
+        let left = self.tenure.expiry.remaining(self.acquired);
+        let delay = renewal_delay(self.ttl, self.ttl.saturating_sub(left));
+        let renewal = self.next_check(self.acquired, delay);
+        renewal.unwrap_or(self.acquired)
     }
 
     /// Returns how many of this lease's locks may be renewed concurrently. The limit leaves half of [`max_in_flight`]
@@ -113,7 +144,7 @@ impl LeaseInner {
     fn record_renewal(&self, renewals: Vec<Renewed>) -> bool {
         let mut sent: Option<Instant> = None;
         let mut failed = Vec::new();
-        let is_held = self.left_for_renewer().is_ok();
+        let is_held = self.left().is_ok();
         for renewed in renewals {
             self.metrics.renewed(match &renewed {
                 Renewed::Since(_) if is_held => RenewalOutcome::Renewed,
@@ -128,12 +159,8 @@ impl LeaseInner {
         }
         let is_conclusive = failed.is_empty();
         let confirmed_at = sent.filter(|_| is_conclusive);
-        if let Some(until) =
-            confirmed_at.and_then(|sent| validity::deadline(sent, self.plan.lock.ttl))
-        {
-            self.tenure
-                .expiry
-                .renew(self.context().runtime.now(), until);
+        if let Some(until) = confirmed_at.and_then(|sent| validity::deadline(sent, self.ttl)) {
+            self.tenure.expiry.renew(self.now(), until);
         }
         let had_failed = {
             let mut state = self.state();
@@ -152,7 +179,7 @@ impl LeaseInner {
     }
 
     fn log_renewal(&self, failed: &[NodeVote], had_failed: bool) {
-        let name = self.name();
+        let name = self.name;
         if !failed.is_empty() && !had_failed {
             if let Some(left_out) = CALL_LINES.may_log(name, "not renewed") {
                 let votes = Listed(failed).to_string();
@@ -170,29 +197,7 @@ impl LeaseInner {
     }
 
     /// Returns the nodes' votes on the last renewal if it was inconclusive, and otherwise an empty list.
-    pub(crate) fn failed_renewal(&self) -> Vec<NodeVote> {
+    pub(in crate::lease) fn failed_renewal(&self) -> Vec<NodeVote> {
         self.state().failed_renewal.clone()
-    }
-}
-
-async fn count_late_votes(lease: Weak<LeaseInner>, rounds: Opaque<Vec<RenewalRound>>) {
-    for round in rounds.iter() {
-        round.wait_for_late_votes().await;
-    }
-    let Some(lease) = lease.upgrade() else {
-        return;
-    };
-    lease
-        .state()
-        .late_renewals
-        .retain(|other| other.as_ptr() != rounds.as_ptr());
-    let results: Vec<_> = rounds.iter().map(RenewalRound::result).collect();
-    let is_renewed = results
-        .iter()
-        .all(|result| matches!(result, Renewed::Since(_)));
-    // Any other result was already recorded at the timeout.
-    if (is_renewed || results.contains(&Renewed::Taken)) && !lease.peek_remaining().is_zero() {
-        lease.record_renewal(results);
-        schedule_renewal(&lease);
     }
 }

@@ -1,11 +1,42 @@
-//! Serializes the transactions that run under the same enclosing lock.
+//! The state of a lease's own transaction, and the gate that serializes the transactions nested under it.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Acquire, Release, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
+
+use crate::util::mutex::Locked;
+
+#[derive(Debug, Default)]
+pub(crate) struct Transactions {
+    gate: OnceLock<Arc<TransactionGate>>,
+    /// Lets this call run its transaction under an enclosing lock.
+    slot: Mutex<Option<TransactionSlot>>,
+    waits_for_database: AtomicBool,
+}
+
+impl Transactions {
+    pub(crate) fn gate(&self) -> &Arc<TransactionGate> {
+        self.gate.get_or_init(Arc::default)
+    }
+
+    /// Sets the slot that the lease keeps until its release, and returns the previous one.
+    pub(crate) fn replace_slot(&self, slot: Option<TransactionSlot>) -> Option<TransactionSlot> {
+        std::mem::replace(&mut self.slot.locked(), slot)
+    }
+
+    /// Records that the body cannot start, because claiming its rows has failed with an error that may be temporary, such
+    /// as an outage, locked rows or a rejected tick.
+    pub(crate) fn wait_for_database(&self) {
+        self.waits_for_database.store(true, Release);
+    }
+
+    pub(crate) fn waits_for_database(&self) -> bool {
+        self.waits_for_database.load(Acquire)
+    }
+}
 
 /// Admits one transaction at a time. A transaction also claims the rows of its enclosing locks, so concurrent
 /// transactions under one lock would displace each other's claims.
