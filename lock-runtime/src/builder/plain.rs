@@ -1,13 +1,30 @@
-//! `run` for a request without a schedule or a stored result.
+//! `acquire` and `run` for a request without a schedule or a stored result.
 
 use std::sync::Arc;
 
 use super::run;
+use crate::call;
 use crate::error::LockError;
 use crate::lease::Lease;
 use crate::manager::LockRequest;
 
 impl LockRequest {
+    /// Acquires the lock and returns a [`Lease`], which releases it when dropped.
+    ///
+    /// Without [`wait`](Self::wait), this tries once, like a mutex's `try_lock`.
+    ///
+    /// The future can be dropped at any point without leaving a lock behind. Do not keep it without polling it, though:
+    /// once it reaches the front of the queue, it blocks the callers behind it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`LockError::Busy`] if another caller holds the lock, or [`LockError::NoQuorum`] if too few nodes
+    /// respond. See [`LockError`] for the less common errors.
+    #[doc(alias("try_lock", "try_acquire"))]
+    pub async fn acquire(self) -> Result<Lease, LockError> {
+        call::without_body(&self).await
+    }
+
     /// Acquires the lock, runs the closure and releases the lock, even if the closure panics or the future is dropped.
     ///
     /// The lock is renewed while the closure runs. If it is lost, the closure is cancelled at its next `.await` and the

@@ -1,46 +1,48 @@
-//! The steps of a call, shared by the attribute and the builder API. This file defines their order:
+//! The life of a call, shared by the attribute and the builder API. This file has its steps in their order:
 //!
-//! 1. [Start](start): check the options and acquire the lock. The nodes may instead report that the work is already done.
-//! 2. Check with the [`Outcome`] whether the work is already done. During a [database outage](database_outage), first
-//!    wait for the database without the lock.
-//! 3. Run the [body], in a separate [task] if necessary.
-//! 4. Save a successful result in the [`Store`].
-//! 5. [Report](report) how the call ended, and release the lock.
+//! 1. **[Check](check)** the options, which gives a [`Plan`](crate::options::Plan).
+//! 2. **[Acquire](crate::acquire)** the lock. The nodes may instead report that the work is already done.
+//! 3. **[Find](find)** out from the [`Outcome`] whether the work is already done.
+//! 4. **Run** the [body], in a separate [task] if necessary.
+//! 5. **Save** a success in the [`Store`].
+//! 6. **Release** the lock.
+//!
+//! For a plain lock, steps 3 and 5 do nothing. The metrics and log lines of all steps are in [`report`].
 
 #[cfg(feature = "macros")]
 mod abandoned;
 mod body;
-mod database_outage;
+mod check;
 mod dropped;
+mod find;
 #[cfg(feature = "macros")]
 pub(crate) mod handler;
 pub(crate) mod outcome;
 mod replay_log;
 pub(crate) mod report;
 mod shared_keys;
-mod start;
 mod task;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use futures_util::future::{Either, join};
+use futures_util::future::join;
 use futures_util::{FutureExt, TryFutureExt};
-use tokio::runtime::Handle;
 
 use crate::error::LockError;
 use crate::jobs;
 use crate::lease::current::Running;
-use crate::lease::{Chosen, FreshResult, Lease, job_run, nesting, no_return};
+use crate::lease::{Lease, nesting, no_return};
 use crate::manager::LockRequest;
 use crate::node::Content;
+use crate::options::{Role, Work};
+use crate::quorum::NotAcquired;
 use crate::telemetry::CallSpan;
 
 use body::{LeaseShare, Run};
-use database_outage::PoolMonitor;
 use outcome::{Begun, Encode, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Success};
+use report::Wait;
 
 pub use body::{assert_held, running_lease};
 
@@ -87,6 +89,43 @@ enum Ended {
     Stopped,
 }
 
+/// Checks a call and acquires its lock (steps 1 and 2).
+async fn check_and_acquire(request: &LockRequest, wait: &mut Wait) -> Result<Lease, NotAcquired> {
+    let lease = async {
+        let (manager, metrics) = report::count_call(request, wait)?;
+        let plan = check::check(&manager, &request.options)?;
+        let attempts = &mut wait.attempts;
+        // `matches!` does not borrow the plan, so the future of a waiting call contains it only once.
+        if matches!(plan.work, Work::Job(_)) || matches!(plan.role, Role::AroundJob) {
+            return Box::pin(jobs::call::acquire(&manager, plan, &metrics, attempts)).await;
+        }
+        let acquirer = &manager.acquirer;
+        acquirer.acquire_lease(plan, &metrics, attempts).await
+    }
+    .await;
+    report::log_acquisition(&request.options, &lease, wait.attempts);
+    lease
+}
+
+/// Implements [`LockRequest::acquire`], whose caller gets the lease instead of giving a body.
+pub(crate) async fn without_body(request: &LockRequest) -> Result<Lease, LockError> {
+    let mut wait = Wait::default();
+    let lease = Box::pin(check_and_acquire(request, &mut wait)).await;
+    let lease = lease.map_err(|error| error.into_error(&request.options.first_key()));
+    wait.end(lease.as_ref().err());
+    lease
+}
+
+async fn acquire_for_body(
+    request: &LockRequest,
+    span: &CallSpan,
+    wait: &mut Wait,
+) -> Result<LeaseShare, NotRun> {
+    let lease = span.around(pin!(check_and_acquire(request, wait))).await;
+    let share = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
+    share.map_err(|error| NotRun::new(error, &request.options))
+}
+
 #[doc(hidden)]
 impl Guard {
     #[must_use]
@@ -100,7 +139,13 @@ impl Guard {
         }
     }
 
-    /// Acquires the lock and checks whether the work is already done (steps 1 and 2). The body is created afterwards,
+    /// Acquires a plain lock or a job's lock (steps 1 to 3). Used with [`run`](Self::run) and
+    /// [`finish`](Self::finish), this lets the body run in place.
+    pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
+        Box::pin(self.acquire_and_find(Nodes::NEW, &()).map_ok(drop))
+    }
+
+    /// Acquires the lock and checks whether the work is already done (steps 1 to 3). The body is created afterwards,
     /// so that `on_busy` can use the parameters.
     ///
     /// The explicit `Send` bound saves the compiler from inspecting the future's inner types for each caller, which
@@ -123,42 +168,17 @@ impl Guard {
             remember.decline_prefix = replay.decline_prefix();
         }
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
-        let mut wait = report::Wait::default();
-        let not_run = 'not_run: {
-            {
-                let acquiring = pin!(start::lease(&self.request, &mut wait));
-                let lease = self.span.around(acquiring).await;
-                match lease.and_then(|lease| Ok(LeaseShare::new(lease)?)) {
-                    Ok(lease) => self.lease = Some(lease),
-                    Err(error) => break 'not_run NotRun::new(error, &self.request.options),
-                }
-            }
-            let mut monitor = PoolMonitor::of(&self.request, &outcome);
-            if let Some(monitor) = &mut monitor {
-                if monitor.needs_probe(&self.lease().inner().plan) {
-                    let waiting = Box::pin(self.wait_for_database(&outcome, monitor, &mut wait));
-                    if let Err(not_run) = waiting.await {
-                        break 'not_run not_run;
-                    }
-                }
-                monitor.start_request();
-            }
-            let found = outcome.find(&self.request, self.lease().inner()).await;
-            if let Some(monitor) = monitor {
-                monitor.end_request(found.as_ref().err());
-            }
-            match found {
-                Ok(open) => {
-                    self.report_start(wait, None);
-                    return Ok(Begun::Open(open));
-                }
-                Err(NotRun::Error(error)) if error.is_busy() => {
-                    NotRun::Error(self.add_earlier_wait(error))
-                }
-                Err(not_run) => not_run,
-            }
+        let mut wait = Wait::default();
+        let found = async {
+            self.lease = Some(acquire_for_body(&self.request, &self.span, &mut wait).await?);
+            self.find(outcome, &mut wait).await
+        }
+        .await;
+        self.report_start(wait, found.as_ref().err());
+        let not_run = match found {
+            Ok(open) => return Ok(Begun::Open(open)),
+            Err(not_run) => not_run,
         };
-        self.report_start(wait, Some(&not_run));
         let replayed = self.finish_without_body(not_run, replay).await;
         replayed.map(Begun::Replayed)
     }
@@ -173,7 +193,8 @@ impl Guard {
             if not_run.is_done() {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
                 // the next call can skip the job without a query.
-                self.record_success(None);
+                self.lease().inner().succeed(None);
+                jobs::call::ended(self.lease().inner());
             }
             // With a stored result, also delete any in-doubt marker in Redis. The first call's process may have died
             // between committing and deleting it.
@@ -189,16 +210,7 @@ impl Guard {
         replayed
     }
 
-    /// Adds the wait for the lock to the error for a busy row. With `redis = optional`, the lease has only the rest of
-    /// `wait`.
-    fn add_earlier_wait(&self, busy: LockError) -> LockError {
-        let whole = self.request.options.wait.unwrap_or_default();
-        let left = self.lease().inner().plan.lock.wait.unwrap_or_default();
-        let elapsed = busy.elapsed().saturating_add(whole.saturating_sub(left));
-        busy.with_elapsed(elapsed)
-    }
-
-    /// Runs the body (step 3). This does not release the lock, because the body and the parameters must be dropped
+    /// Runs the body (step 4). This does not release the lock, because the body and the parameters must be dropped
     /// first.
     pub fn run<'a, F: Future>(&'a mut self, body: Pin<&'a mut F>) -> Run<'a, F> {
         Run {
@@ -207,31 +219,7 @@ impl Guard {
         }
     }
 
-    /// Runs [`complete`](Self::complete) in a task. Once started, the task continues even if the returned future is
-    /// dropped.
-    ///
-    /// The output is a type parameter here, in `complete` and in `Handler::run`, because the generated closures resolve
-    /// methods on it. The next trait solver would type-check them before it has normalized `F::Output`.
-    pub fn spawn<S: Store, F, T, V>(
-        self,
-        store: S,
-        body: F,
-        is_success: fn(&T) -> bool,
-        value: V,
-        error_text: fn(&T) -> Option<String>,
-    ) -> impl Future<Output = Result<Ran<T>, LockError>> + Send
-    where
-        F: Future<Output = T> + Send + 'static,
-        T: Send + 'static,
-        V: Encode<T> + Send + 'static,
-    {
-        let text = move |output: &_| error_text(output).unwrap_or_else(|| "unknown".into());
-        let work = move |guard: Self| guard.complete(store, body, is_success, value);
-        let failure = move |ran: &Ran<_>| (!is_success(&ran.output)).then(|| text(&ran.output));
-        Box::pin(self.in_task(work, failure))
-    }
-
-    /// Runs the body, stores its result and releases the lock (steps 3 to 5). Storing starts in the same poll that
+    /// Runs the body, stores its result and releases the lock (steps 4 to 6). Storing starts in the same poll that
     /// completes the body, so the call cannot be cancelled between the two.
     pub async fn complete<S: Store, F: Future<Output = T>, T, V: Encode<T>>(
         mut self,
@@ -267,24 +255,17 @@ impl Guard {
         })
     }
 
-    /// Runs [`end`](Self::end), shielding a commit from cancellation. Neither a client disconnect nor the loss of an
-    /// enclosing lock may interrupt a commit, so it runs in a task if there is a tokio runtime. See
-    /// [`begin`](Self::begin) for why the `Send` bound is explicit.
-    fn end_shielded<S: Store>(
-        self,
-        store: S,
-        ended: Ended,
-    ) -> impl Future<Output = Result<Option<Arc<Content>>, LockError>> + Send {
-        let commits = S::COMMITS && matches!(ended, Ended::Succeeded(_));
-        if commits && !self.finishes() && Handle::try_current().is_ok() {
-            let work = |guard: Self| guard.end(store, ended);
-            Either::Left(Box::pin(self.in_task(work, |_| None)))
+    /// Records the outcome and releases a plain lock or a job's lock (steps 5 and 6).
+    pub fn finish(self, is_success: bool) -> Boxed<'static, ()> {
+        let ended = if is_success {
+            Ended::Succeeded(None)
         } else {
-            Either::Right(Box::pin(self.end(store, ended)))
-        }
+            Ended::Failed
+        };
+        Box::pin(self.end(Nodes::NEW, ended).map(drop))
     }
 
-    /// Stores a success or rolls back, and releases the lock (steps 4 and 5). Returns another run's result if it was
+    /// Stores a success or rolls back, and releases the lock (steps 5 and 6). Returns another run's result if it was
     /// stored instead of this run's.
     async fn end<S: Store>(
         mut self,
@@ -311,14 +292,13 @@ impl Guard {
         // Without a commit, the in-doubt marker stays until the nodes have confirmed the result.
         let deletes_marks =
             matches!(stored, Ok(Success::Committed)) && lease.no_return.has_requested_mark();
-        let mut chosen = None;
-        match &mut stored {
-            Ok(Success::ForNodes(_)) if !is_success => self.record_failure(),
-            Ok(Success::ForNodes(result)) => chosen = self.record_success(result.take()),
-            Ok(Success::Committed | Success::Superseded(_) | Success::Unconfirmed) => {
-                self.record_success(None);
-            }
-            Err(_) => {}
+        let chosen = match &mut stored {
+            Ok(Success::ForNodes(result)) if is_success => lease.succeed(result.take()),
+            Ok(Success::ForNodes(_)) | Err(_) => None,
+            Ok(_) => lease.succeed(None),
+        };
+        if stored.is_ok() {
+            jobs::call::ended(lease);
         }
         self.release(deletes_marks).await;
         match (stored?, chosen) {
@@ -328,35 +308,13 @@ impl Guard {
         }
     }
 
-    /// Records in the lease what its release must store on the nodes, and reports the end of a job. With a `result`,
-    /// returns a receiver that gets another run's result if the nodes keep that one instead.
-    fn record_success(&self, result: Option<Content>) -> Option<Chosen> {
-        let lease = self.lease().inner();
-        if !job_run::may_have_left_work(lease) {
-            lease.ending.succeed();
-        }
-        let (result, chosen) = result.map(|it| FreshResult::new(it, &lease.plan)).unzip();
-        if let Some(result) = result {
-            lease.ending.keep_result(result);
-        }
-        jobs::call::ended(lease);
-        chosen
-    }
-
-    /// Reports the end of a job whose release stores nothing.
-    fn record_failure(&self) {
-        jobs::call::ended(self.lease().inner());
-    }
-
-    /// Releases the lock and, with `deletes_marks`, deletes the key's in-doubt markers from the nodes. Dropping the
+    /// Releases the lock (step 6) and, with `deletes_marks`, deletes the key's in-doubt markers from the nodes. Dropping the
     /// future does not stop the release.
     async fn release(&mut self, deletes_marks: bool) {
         let Some(LeaseShare(lease)) = &self.lease.take() else {
             return;
         };
-        let marks = deletes_marks
-            .then(|| no_return::marks(lease.inner()))
-            .flatten();
+        let marks = deletes_marks.then(|| no_return::marks(lease.inner()));
         let release = pin!(async {
             // A nested guarded function may still be running in its own task. If so, the lock is released when that
             // function ends.
@@ -365,45 +323,10 @@ impl Guard {
             }
         });
         let release = self.span.around(release);
-        match marks {
+        match marks.flatten() {
             Some(marks) => drop(Box::pin(join(marks.delete(), release)).await),
             None => release.await,
         }
-    }
-
-    /// Acquires a plain lock or a job's lock (steps 1 and 2). Used with [`run`](Self::run) and
-    /// [`finish`](Self::finish), this lets the body run in place.
-    pub fn acquire(&mut self) -> Boxed<'_, Result<(), LockError>> {
-        Box::pin(self.acquire_and_find(Nodes::NEW, &()).map_ok(drop))
-    }
-
-    /// Turns the success of a job that may have stopped early into an error. Returns whether the run has succeeded.
-    pub fn judge<T>(&self, outcome: &mut Result<T, LockError>, is_success: fn(&T) -> bool) -> bool {
-        let has_succeeded = outcome.as_ref().is_ok_and(is_success);
-        if has_succeeded && job_run::may_have_stopped_early(self.lease().inner()) {
-            *outcome = Err(LockError::ShuttingDown {
-                key: self.request.options.first_key(),
-                elapsed: Duration::ZERO,
-                has_started: true,
-            });
-            return false;
-        }
-        has_succeeded
-    }
-
-    /// Records the outcome and releases a plain lock or a job's lock (steps 4 and 5).
-    pub fn finish(self, is_success: bool) -> Boxed<'static, ()> {
-        let ended = if is_success {
-            Ended::Succeeded(None)
-        } else {
-            Ended::Failed
-        };
-        Box::pin(self.end(Nodes::NEW, ended).map(drop))
-    }
-
-    /// Whether the body runs in its own task, because the call has `on_cancel = finish`.
-    pub(crate) fn finishes(&self) -> bool {
-        self.request.options.finishes()
     }
 
     fn lease(&self) -> &Arc<Lease> {

@@ -50,17 +50,13 @@ impl Ending {
         self.error.get().map(Box::as_ref)
     }
 
-    /// Records that the function succeeded or that its work was already done.
-    pub(crate) fn succeed(&self) {
+    pub(super) fn succeed(&self, result: Option<FreshResult>) {
         self.has_succeeded.store(true, Ordering::Release);
+        *self.result.locked() = result.map(Box::new);
     }
 
     pub(super) fn has_succeeded(&self) -> bool {
         self.has_succeeded.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn keep_result(&self, result: FreshResult) {
-        *self.result.locked() = Some(Box::new(result));
     }
 
     pub(super) fn take_result(&self) -> Option<Box<FreshResult>> {

@@ -115,7 +115,7 @@ pub(crate) fn may_have_stopped_early(lease: &LeaseInner) -> bool {
 
 /// Whether this is a job with `every` that has seen the shutdown. It may have left work, which must not wait for a whole
 /// period, so its `Ok` does not count as a success.
-pub(crate) fn may_have_left_work(lease: &LeaseInner) -> bool {
+pub(super) fn may_have_left_work(lease: &LeaseInner) -> bool {
     is_periodic(lease) && lease.run.has_seen_shutdown()
 }
 

@@ -17,7 +17,7 @@ pub(crate) type Chosen = oneshot::Receiver<Arc<Content>>;
 
 /// A successful function's result that has not been stored yet.
 #[derive(Debug)]
-pub(crate) struct FreshResult {
+pub(super) struct FreshResult {
     content: Arc<Content>,
     ttl: Duration,
     /// The queued callers with this lookup get the result too.
@@ -28,7 +28,7 @@ pub(crate) struct FreshResult {
 }
 
 impl FreshResult {
-    pub(crate) fn new(content: Content, plan: &Plan) -> (Self, Chosen) {
+    pub(super) fn new(content: Content, plan: &Plan) -> (Self, Chosen) {
         let (caller, chosen) = oneshot::channel();
         let result = Self {
             content: Arc::new(content),

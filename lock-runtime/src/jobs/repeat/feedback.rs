@@ -180,10 +180,7 @@ impl Reports {
     }
 
     /// Rejects a job that uses `tick` or has invalid settings. Any error other than an invalid key also ends `repeat`.
-    pub(in crate::jobs) fn check_job(
-        &self,
-        checked: Result<Plan, LockError>,
-    ) -> Result<Plan, LockError> {
+    pub(crate) fn check_job(&self, checked: Result<Plan, LockError>) -> Result<Plan, LockError> {
         let error = match checked {
             Ok(plan) if !matches!(plan.schedule(), Some(Schedule::Tick(_))) => {
                 return Ok(plan);

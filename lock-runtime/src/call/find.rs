@@ -1,4 +1,5 @@
-//! Keeps a service replica that cannot reach its database from blocking the other replicas.
+//! The third step of a call: asks its [`Outcome`] whether the work is already done. Meanwhile, it keeps a service replica
+//! that cannot reach its database from blocking the other replicas.
 //!
 //! A call checks its pool's health after it has acquired its lock. That covers calls that were already waiting when the
 //! outage was detected, and lets a call return a result from the nodes without the database.
@@ -11,7 +12,7 @@ use futures_util::future::{Either, select};
 
 use super::outcome::{NotRun, Outcome};
 use super::report::Wait;
-use super::{Guard, LeaseShare, start};
+use super::{Guard, acquire_for_body};
 use crate::context::Origin;
 use crate::database::health::{PoolId, SLOW_FAILURE};
 use crate::database::limits::Limits;
@@ -21,7 +22,7 @@ use crate::options::{Plan, Storage};
 
 /// Reports to the manager whether a call's pool responds. Dropping it during a request counts as a failure, because
 /// clients often time out before the pool does.
-pub(super) struct PoolMonitor {
+struct PoolMonitor {
     manager: Arc<ManagerInner>,
     pool: PoolId,
     requested_at: Option<Instant>,
@@ -32,7 +33,7 @@ pub(super) struct PoolMonitor {
 
 impl PoolMonitor {
     /// Creates a monitor for the call's pool. Returns `None` for a call without a database.
-    pub(super) fn of<O: Outcome>(request: &LockRequest, outcome: &O) -> Option<Self> {
+    fn of<O: Outcome>(request: &LockRequest, outcome: &O) -> Option<Self> {
         if O::STORAGE == Storage::Nodes {
             return None;
         }
@@ -47,7 +48,7 @@ impl PoolMonitor {
 
     /// Returns whether the call should release its lock and wait for an unreachable pool. Jobs are exempt because they
     /// have their own outage handling, and a lock with `hold_at_least` cannot be released early.
-    pub(super) fn needs_probe(&self, plan: &Plan) -> bool {
+    fn needs_probe(&self, plan: &Plan) -> bool {
         !plan.is_job()
             && plan.lock.hold_at_least.is_zero()
             && self.manager.pools.is_unreachable(self.pool)
@@ -64,15 +65,16 @@ impl PoolMonitor {
         plan: &Plan,
         retry_for: Duration,
     ) -> Result<(), LockError> {
-        let quorum = &self.manager.quorum;
+        let context = &self.manager.context;
+        let runtime = &context.runtime;
         let key = plan.lock.key.clone();
-        let _reserved = quorum.reserve_capacity(&plan.lock.keys)?;
-        let began = quorum.context.runtime.now();
+        let _reserved = self.manager.quorum.reserve_capacity(&plan.lock.keys)?;
+        let began = runtime.now();
         loop {
-            let requested = quorum.context.runtime.now();
-            let shutdown = pin!(quorum.context.lifecycle.wait_until_closed(plan.lock.origin));
-            let left = retry_for.saturating_sub(quorum.context.runtime.since(began));
-            let mut limits = Limits::of(&quorum.context, plan);
+            let requested = runtime.now();
+            let shutdown = pin!(context.lifecycle.wait_until_closed(plan.lock.origin));
+            let left = retry_for.saturating_sub(runtime.since(began));
+            let mut limits = Limits::of(context, plan);
             limits.max_wait = limits.max_wait.min(left.saturating_add(plan.lock.ttl));
             let probe = pin!(outcome.probe(limits, &key));
             let Either::Right((probed, _)) = select(shutdown, probe).await else {
@@ -82,20 +84,20 @@ impl PoolMonitor {
                 self.manager.pools.record_response(self.pool);
                 return probed;
             }
-            let has_timed_out = quorum.context.runtime.since(requested) >= SLOW_FAILURE;
-            if !has_timed_out || quorum.context.runtime.since(began) >= retry_for {
+            let has_timed_out = runtime.since(requested) >= SLOW_FAILURE;
+            if !has_timed_out || runtime.since(began) >= retry_for {
                 return probed;
             }
         }
     }
 
-    pub(super) fn start_request(&mut self) {
+    fn start_request(&mut self) {
         let now = self.manager.context.runtime.now();
         self.manager.pools.record_request(self.pool, now);
         self.requested_at = Some(now);
     }
 
-    pub(super) fn end_request(mut self, not_run: Option<&NotRun>) {
+    fn end_request(mut self, not_run: Option<&NotRun>) {
         let has_responded = match not_run {
             Some(NotRun::Error(error)) => matches!(
                 error,
@@ -135,20 +137,54 @@ impl Drop for PoolMonitor {
 }
 
 impl Guard {
+    /// Calls [`Outcome::find`]. During a database outage, it first waits for the database without the lock.
+    pub(super) async fn find<O: Outcome>(
+        &mut self,
+        outcome: O,
+        wait: &mut Wait,
+    ) -> Result<O::Open, NotRun> {
+        let mut monitor = PoolMonitor::of(&self.request, &outcome);
+        if let Some(monitor) = &mut monitor {
+            if monitor.needs_probe(&self.lease().inner().plan) {
+                Box::pin(self.wait_for_database(&outcome, monitor, wait)).await?;
+            }
+            monitor.start_request();
+        }
+        let found = outcome.find(&self.request, self.lease().inner()).await;
+        if let Some(monitor) = monitor {
+            monitor.end_request(found.as_ref().err());
+        }
+        match found {
+            Err(NotRun::Error(error)) if error.is_busy() => {
+                Err(NotRun::Error(self.add_earlier_wait(error)))
+            }
+            found => found,
+        }
+    }
+
+    /// Adds the wait for the lock to the error for a busy row. With `redis = optional`, the lease has only the rest of
+    /// `wait`.
+    fn add_earlier_wait(&self, busy: LockError) -> LockError {
+        let whole = self.request.options.wait.unwrap_or_default();
+        let left = self.lease().inner().plan.lock.wait.unwrap_or_default();
+        let elapsed = busy.elapsed().saturating_add(whole.saturating_sub(left));
+        busy.with_elapsed(elapsed)
+    }
+
     /// Releases the lock, probes the database, and acquires the lock again within the rest of `wait`. Fails if the
     /// probe or the acquisition does.
-    pub(super) async fn wait_for_database(
+    async fn wait_for_database(
         &mut self,
         outcome: &impl Outcome,
         monitor: &mut PoolMonitor,
         wait: &mut Wait,
     ) -> Result<(), NotRun> {
         monitor.counts_cancellation = false;
-        let quorum = &monitor.manager.quorum;
-        let began = wait.began.unwrap_or_else(|| quorum.context.runtime.now());
+        let runtime = &monitor.manager.context.runtime;
+        let began = wait.began.unwrap_or_else(|| runtime.now());
         let mut retry = self.request.clone();
         let whole_wait = retry.options.wait;
-        let wait_left = || Some(whole_wait?.saturating_sub(quorum.context.runtime.since(began)));
+        let wait_left = || Some(whole_wait?.saturating_sub(runtime.since(began)));
         // The database can fail again while the call waits for its lock.
         while monitor.needs_probe(&self.lease().inner().plan) {
             let plan = self.lease().inner().plan.clone();
@@ -163,16 +199,11 @@ impl Guard {
                 return Err(NotRun::Error(error));
             }
             retry.options.wait = wait_left();
-            let lease = self.span.around(pin!(start::lease(&retry, wait))).await;
-            let lease = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
-            self.lease = Some(
-                lease.map_err(|error| match NotRun::new(error, &retry.options) {
-                    NotRun::Error(error) => {
-                        NotRun::Error(error.with_elapsed(quorum.context.runtime.since(began)))
-                    }
-                    stored @ NotRun::Stored(_) => stored,
-                })?,
-            );
+            let lease = acquire_for_body(&retry, &self.span, wait).await;
+            self.lease = Some(lease.map_err(|not_run| match not_run {
+                NotRun::Error(error) => NotRun::Error(error.with_elapsed(runtime.since(began))),
+                stored @ NotRun::Stored(_) => stored,
+            })?);
             if retry.options.wait.is_some_and(|left| left.is_zero()) {
                 break;
             }
