@@ -50,7 +50,7 @@ impl Holders {
         sent_at: Instant,
     ) {
         let key = policy.lock.key.clone();
-        let now = context.runtime.now();
+        let now = context.now();
         let earlier = self.take(&key);
         let seen = match (holder, earlier) {
             (Some(holder), earlier) => {
@@ -88,11 +88,10 @@ impl Holders {
             return None;
         }
         let name = lock.name;
-        let is_recent =
-            |seen: &Observation| context.runtime.since(seen.last_seen) < MAX_OBSERVATION_AGE;
+        let is_recent = |seen: &Observation| context.since(seen.last_seen) < MAX_OBSERVATION_AGE;
         let seen = self.take(&lock.key).filter(is_recent)?;
         if runs
-            && seen.has_expired(context.runtime.now())
+            && seen.has_expired(context.now())
             && let Some(left_out) = CALL_LINES.may_log(name, "holder expired")
         {
             log!(warn,
@@ -130,8 +129,8 @@ impl Observation {
         let now = context.wall_clock.now();
         Self {
             owner: holder.owner,
-            first_seen: context.runtime.now(),
-            last_seen: context.runtime.now(),
+            first_seen: context.now(),
+            last_seen: context.now(),
             window: policy.standby.and_then(|it| it.timetable?.at(now)),
             expires: holder
                 .remaining
@@ -160,7 +159,7 @@ impl Observation {
             return;
         };
         let name = policy.lock.name;
-        let elapsed = context.runtime.since(self.first_seen);
+        let elapsed = context.since(self.first_seen);
         let run_time = elapsed.saturating_sub(standby.start_delay);
         let is_overdue = match (standby.period, self.window) {
             (Some(period), _) => run_time > period,
@@ -196,7 +195,7 @@ mod tests {
                 remaining: None,
             };
             let plan = locks.lock(key).plan();
-            holders.observe(context, &plan.policy(), Some(holder), context.runtime.now());
+            holders.observe(context, &plan.policy(), Some(holder), context.now());
         }
         assert!((1..=MAX_KEYS).contains(&holders.seen.locked().len()));
     }

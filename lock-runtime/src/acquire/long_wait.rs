@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout_at;
 
+use crate::context::Context;
 use crate::local_queue::{NextTurn, QueuePosition, Until};
 use crate::options::Policy;
 use crate::quorum::NotAcquired;
-use crate::runtime::Runtime;
 use crate::telemetry::{CALL_LINES, log};
 
 pub(super) const LONG_WAIT: Duration = Duration::from_secs(10);
@@ -21,10 +21,9 @@ pub(super) const LONG_WAIT: Duration = Duration::from_secs(10);
 /// Returns when a wait that starts at `now` should be logged. Returns `None` if the wait ends before then, or if the
 /// call is expected to stand by.
 fn due(policy: &Policy<'_>, until: Until, now: Instant) -> Option<Instant> {
-    let due = now
-        .checked_add(LONG_WAIT)
-        .filter(|_| policy.standby.is_none());
+    let due = now.checked_add(LONG_WAIT);
     match until {
+        _ if policy.standby.is_some() => None,
         Until::FirstAttempt => None,
         Until::Deadline(end) => due.filter(|due| *due < end),
         Until::Forever => due,
@@ -34,15 +33,15 @@ fn due(policy: &Policy<'_>, until: Until, now: Instant) -> Option<Instant> {
 /// Awaits an acquisition, and logs once if it is still pending after [`LONG_WAIT`].
 pub(super) fn logged<F: Future>(
     mut work: Pin<&mut F>,
-    runtime: &Runtime,
+    context: &Context,
     policy: &Policy<'_>,
     until: Until,
     started: Instant,
 ) -> impl Future<Output = F::Output> + Unpin {
     let mut due = due(policy, until, started);
-    poll_fn(move |context| {
-        let poll = work.as_mut().poll(context);
-        if poll.is_pending() && due.take_if(|due| *due <= runtime.now()).is_some() {
+    poll_fn(move |cx| {
+        let poll = work.as_mut().poll(cx);
+        if poll.is_pending() && due.take_if(|due| *due <= context.now()).is_some() {
             log(policy.lock.name);
         }
         poll

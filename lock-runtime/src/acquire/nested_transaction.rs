@@ -59,18 +59,18 @@ impl WaitingCaller<'_> {
         attempts: &mut u32,
     ) -> Result<(Grants, Option<TransactionSlot>), NotAcquired> {
         let last_attribute = enclosed.last_attribute();
-        let runtime = &self.acquirer.context.runtime;
+        let context = &self.acquirer.context;
         let shared = enclosed.shared().unwrap_or(&enclosed.0);
         let mut kept = last_attribute.and_then(|lease| lease.transactions.replace_slot(None));
         let (grants, slot) = loop {
-            let began = runtime.now();
+            let began = context.now();
             let slot = match kept.take() {
                 Some(slot) => slot,
                 None => self.wait_for_slot(shared, last_attribute.is_some()).await?,
             };
             // `wait` applies only to the lock, so extend the deadline by the time spent waiting for the slot.
             if let Until::Deadline(end) = self.until {
-                let later = end.checked_add(runtime.since(began));
+                let later = end.checked_add(context.since(began));
                 self.until = later.map_or(Until::Forever, Until::Deadline);
             }
             let until = Until::FirstAttempt;
@@ -109,12 +109,8 @@ impl WaitingCaller<'_> {
         let gate = shared.transactions.gate();
         let limit = lock.database_timeout();
         let outer = shared.name();
-        let shutdown = pin!(
-            self.acquirer
-                .context
-                .lifecycle
-                .wait_until_closed(lock.origin)
-        );
+        let lifecycle = &self.acquirer.context.lifecycle;
+        let shutdown = pin!(lifecycle.wait_until_closed(lock.origin));
         let waiting = pin!(gate.wait(has_lock));
         let mut waiting = select(waiting, shutdown);
         let mut stalled = Duration::ZERO;

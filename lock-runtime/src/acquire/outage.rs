@@ -38,7 +38,7 @@ impl Outage {
     fn check_and_probe(&self, quorum: &Arc<Quorum>) -> Option<LockError> {
         let max_age = OUTAGE_TTL.saturating_add(quorum.node_timeout.saturating_mul(2));
         let mut state = self.0.locked();
-        state.take_if(|known| quorum.context.runtime.since(known.failed_at) > max_age);
+        state.take_if(|known| quorum.context.since(known.failed_at) > max_age);
         let known = state.as_mut()?;
         let error = known.error.clone();
         let was_probing = known.is_probing;
@@ -59,7 +59,7 @@ async fn probe(state: Arc<Mutex<Option<LastFailure>>>, quorum: Arc<Quorum>) {
     }
     sleep(PROBE_INTERVAL).await;
     if let Some(known) = &mut *state.locked() {
-        known.failed_at = quorum.context.runtime.now();
+        known.failed_at = quorum.context.now();
         known.is_probing = false;
     }
 }
@@ -91,7 +91,7 @@ impl WaitingCaller<'_> {
                     // After a rejection, the nodes are still serving other calls, so only this one continues without them.
                     if !error.was_rejected() {
                         outage.0.locked().get_or_insert_with(|| LastFailure {
-                            failed_at: quorum.context.runtime.now(),
+                            failed_at: quorum.context.now(),
                             is_probing: false,
                             error: error.clone(),
                         });

@@ -205,7 +205,7 @@ mod tests {
             vec![Arc::new(MemoryNode::new())],
             Duration::from_secs(1),
             Fences::default(),
-            Context::new("", Runtime::of_caller()),
+            Context::new("", crate::config::DEFAULT_MAX_TTL, Runtime::of_caller()),
         );
         let mut release = ReleaseWatch::default();
         release.start(&quorum, &"k".into(), false, false).await;

@@ -60,14 +60,6 @@ fn order(keys: usize, is_hopeful: bool, is_last: bool, is_overloaded: bool) -> O
     }
 }
 
-#[derive(Clone, Copy)]
-struct Batches {
-    /// How many keys are requested before the first response. At most [`MAX_CONCURRENT_KEYS`].
-    first_size: usize,
-    /// Whether the call already has one of its keys.
-    holds_others: bool,
-}
-
 impl Locks<'_> {
     pub(super) fn choose_order(
         &self,
@@ -80,7 +72,7 @@ impl Locks<'_> {
             return Order::OneByOne;
         }
         let acquirer = self.caller.acquirer;
-        let now = acquirer.context.runtime.now();
+        let now = acquirer.context.now();
         let is_busy = |turn: &Turn| acquirer.busy_keys.has(turn.key(), now);
         let is_hopeful = is_first && !watch.expects_contention && !self.turns.iter().any(is_busy);
         let is_overloaded = acquirer.quorum.is_overloaded(&self.caller.policy.lock.key);
@@ -127,12 +119,8 @@ impl Locks<'_> {
     /// attempt can pick up the keys that a competing call releases.
     async fn acquire_at_once(&self, is_last: bool) -> Result<PerKey<Grant>, NotAcquired> {
         let mut grants = PerKey::with_capacity(self.turns.len());
-        let all = Batches {
-            first_size: MAX_CONCURRENT_KEYS,
-            holds_others: false,
-        };
         let mut outcome = self
-            .request_in_parallel(self.turns.iter(), &mut grants, Strategy::AllAtOnce, all)
+            .request_in_parallel(self.turns.iter(), &mut grants, Strategy::AllAtOnce, false)
             .await;
         for delay in RETRY_DELAYS {
             match &outcome {
@@ -160,33 +148,33 @@ impl Locks<'_> {
         let (earlier, [contended, later @ ..]) = self.turns.split_at(index) else {
             return Ok(());
         };
-        let growing = Batches {
-            first_size: FIRST_BATCH,
-            holds_others: true,
-        };
-
         let grant = self.request_key(contended, strategy, false).await?;
-        self.request_in_parallel(earlier.iter().chain(later), grants, strategy, growing)
+        self.request_in_parallel(earlier.iter().chain(later), grants, strategy, true)
             .await?;
         grants.insert(index, grant);
         Ok(())
     }
 
     /// Requests the keys in parallel and appends their grants in key order, up to the first failure. Dropping the later
-    /// requests releases their keys.
+    /// requests releases their keys. If the call `holds_others`, it has got a contended key, and begins with a small batch.
     async fn request_in_parallel(
         &self,
         mut turns: impl Iterator<Item = &Turn>,
         grants: &mut PerKey<Grant>,
         strategy: Strategy,
-        batches: Batches,
+        holds_others: bool,
     ) -> Result<(), NotAcquired> {
+        let first_size = if holds_others {
+            FIRST_BATCH
+        } else {
+            MAX_CONCURRENT_KEYS
+        };
         let mut in_flight = FuturesOrdered::new();
         loop {
             // Each grant makes room for another request, so the size doubles with each round trip.
-            let size = grants.len().clamp(batches.first_size, MAX_CONCURRENT_KEYS);
+            let size = grants.len().clamp(first_size, MAX_CONCURRENT_KEYS);
             for turn in turns.by_ref().take(size - in_flight.len()) {
-                in_flight.push_back(self.request_key(turn, strategy, batches.holds_others));
+                in_flight.push_back(self.request_key(turn, strategy, holds_others));
             }
             match in_flight.next().await {
                 Some(grant) => grants.push(grant?),
@@ -199,7 +187,7 @@ impl Locks<'_> {
     /// contended.
     fn contended_index(&self) -> Option<usize> {
         let acquirer = self.caller.acquirer;
-        let now = acquirer.context.runtime.now();
+        let now = acquirer.context.now();
         let is_contended = |key| {
             acquirer.busy_keys.has(key, now) || acquirer.quorum.other_processes.has_waiters(key)
         };
@@ -223,7 +211,7 @@ impl Locks<'_> {
         {
             let later = LaterKey::default();
             later.set(Some(busy.key()));
-            let now = self.caller.acquirer.context.runtime.now();
+            let now = self.caller.acquirer.context.now();
             for turn in earlier {
                 turn.record_wait(&later, now);
             }

@@ -32,18 +32,15 @@ impl Acquirer {
         yield_now().await;
         let shutdown = pin!(self.context.lifecycle.wait_until_closed(Origin::New));
         let until = pin!(until);
-        let paused = self
-            .context
-            .runtime
-            .run(pin!(select(shutdown, until)))
-            .await;
+        let first = pin!(select(shutdown, until));
+        let paused = self.context.runtime.run(first).await;
         let no_timer = || LockError::no_manager("the runtime of the lock manager has no timer");
         paused.map(drop).ok_or_else(no_timer)
     }
 
     /// Waits until a busy lock may have become free, by watching one node without requesting the lock.
     pub(crate) async fn until_free(&self, policy: &Policy<'_>) {
-        let key = &policy.lock.key;
+        let (context, key) = (&self.context, &policy.lock.key);
         let waiter = self.quorum.new_waiter();
         // Poll several times per TTL, because a crashed holder is detected by seeing its lock approach expiry.
         let longest = WATCHED_POLL_INTERVAL
@@ -52,7 +49,7 @@ impl Acquirer {
         let mut has_waited = false;
         let mut node = None;
         loop {
-            let sent_at = self.context.runtime.now();
+            let sent_at = context.now();
             let Some(watched) = self.quorum.watch(key, &waiter, node).await else {
                 break;
             };
@@ -65,9 +62,9 @@ impl Acquirer {
                 }
             }
             self.holders
-                .observe(&self.context, policy, watched.holder.clone(), sent_at);
+                .observe(context, policy, watched.holder.clone(), sent_at);
             let Some(holder) = watched.holder else { break };
-            let Some(left) = holder.remaining.filter(|left| *left <= self.max_ttl) else {
+            let Some(left) = holder.remaining.filter(|left| *left <= context.max_ttl) else {
                 // A key that outlives `max_ttl` was probably written by another program, and the lock may be free on
                 // the other nodes.
                 return sleep(WATCHED_POLL_INTERVAL).await;

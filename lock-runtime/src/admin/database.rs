@@ -28,7 +28,6 @@ const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 #[non_exhaustive]
 pub struct WithDatabase<D> {
     pub(crate) quorum: Arc<Quorum>,
-    pub(crate) max_ttl: Duration,
     pub(crate) database: D,
 }
 
@@ -115,7 +114,7 @@ impl<D: Database> WithDatabase<D> {
     }
 
     async fn check_nodes_and_table(&self) -> Report {
-        let mut report = check(&self.quorum, self.max_ttl).await;
+        let mut report = check(&self.quorum).await;
         let row = locked_row::lock(
             &self.database,
             self.limits(DATABASE_TIMEOUT),
@@ -240,7 +239,7 @@ impl<D: Database> WithDatabase<D> {
                 "idempotency record in the database cleared, so the function runs again"
             );
         }
-        let only_in_database = match clear(&self.quorum, what, key, self.max_ttl).await {
+        let only_in_database = match clear(&self.quorum, what, key).await {
             Err(LockError::NoQuorum { .. }) if seen.is_some() => true,
             // A new call has taken the lock. If the lock was free before, the nodes have nothing left to clear: they
             // would not have granted it while they had a result, or a last-run record that makes the job skip.

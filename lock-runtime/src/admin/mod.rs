@@ -11,7 +11,6 @@ mod listing;
 mod permits;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join;
 
@@ -88,7 +87,6 @@ pub(crate) async fn force_release(
     quorum: &Arc<Quorum>,
     key: LockKey,
     permit: usize,
-    max_ttl: Duration,
 ) -> Result<ForceRelease, LockError> {
     check_key(quorum, &key)?;
     let Some(index) = u16::try_from(permit).ok().filter(|it| *it < MAX_PERMITS) else {
@@ -99,7 +97,7 @@ pub(crate) async fn force_release(
     let task_quorum = Arc::clone(quorum);
     let taken = key.clone();
     let work = async move {
-        let responses = task_quorum.force_release(&taken, index, max_ttl).await;
+        let responses = task_quorum.force_release(&taken, index).await;
         let reached = responses.iter().filter(|response| response.is_ok()).count();
         report(move || {
             log!(
@@ -128,7 +126,6 @@ pub(crate) async fn clear(
     quorum: &Arc<Quorum>,
     what: Clear,
     key: LockKey,
-    max_ttl: Duration,
 ) -> Result<(), LockError> {
     check_key(quorum, &key)?;
     // The task needs a fencing token, and can only extrapolate from the last reading of a user's clock.
@@ -137,8 +134,8 @@ pub(crate) async fn clear(
     let cleared = key.clone();
     let work = async move {
         let mut result = match what {
-            Clear::LastRun => task_quorum.clear_record(&cleared, max_ttl).await,
-            Clear::Result => task_quorum.clear_result(&cleared, max_ttl).await,
+            Clear::LastRun => task_quorum.clear_record(&cleared).await,
+            Clear::Result => task_quorum.clear_result(&cleared).await,
         };
         if let Err(LockError::Busy {
             retry_after, votes, ..
@@ -179,12 +176,8 @@ async fn responses_by_node<T: Send + 'static>(
     quorum: &Arc<Quorum>,
     work: impl Future<Output = Vec<Result<T, NodeError>>> + Send + 'static,
 ) -> Vec<(Arc<str>, Result<T, NodeError>)> {
-    let responses = quorum
-        .context
-        .runtime
-        .run_to_end(work)
-        .await
-        .unwrap_or_default();
+    let runtime = &quorum.context.runtime;
+    let responses = runtime.run_to_end(work).await.unwrap_or_default();
     let stopped = || Err(NodeError::unusable(STOPPED));
     let responses = responses.into_iter().chain(std::iter::repeat_with(stopped));
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));

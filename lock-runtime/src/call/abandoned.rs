@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use crate::error::LockError;
-use crate::key::LockKey;
 use crate::lease::current;
 use crate::manager::abandoned::HandlerId;
 use crate::manager::{LockRequest, ManagerInner};
@@ -15,21 +13,16 @@ use crate::options::{LockOptions, OnCancel};
 
 const MAX_ABANDONED: usize = 32;
 
-/// Refuses a handler's call while too many of its bodies lack a caller. A nested call is part of work that has started.
-pub(super) fn check(
-    manager: &ManagerInner,
-    options: &LockOptions,
-    key: &LockKey,
-) -> Result<(), LockError> {
+/// Returns why a handler's call is refused, which it is while too many of its bodies lack a caller. A nested call is part of work that has started.
+pub(super) fn refusal(manager: &ManagerInner, options: &LockOptions) -> Option<String> {
     let count = id(options).map_or(0, |handler| manager.abandoned.count(handler));
     if count < MAX_ABANDONED || current::innermost().is_some() {
-        return Ok(());
+        return None;
     }
-    let reason = format!(
+    Some(format!(
         "at least {MAX_ABANDONED} calls of this handler still run after a disconnect or a timeout; add `on_cancel = stop` for \
          work that may be cut off, such as a long poll, or `on_cancel = finish` for no bound"
-    );
-    Err(LockError::overloaded(key, reason))
+    ))
 }
 
 fn id(options: &LockOptions) -> Option<HandlerId> {

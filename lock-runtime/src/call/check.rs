@@ -30,7 +30,7 @@ fn check_call(manager: &ManagerInner, options: &LockOptions) -> Result<Plan, Loc
             "this process was forked after its lock manager was built; build the manager after the fork",
         ));
     }
-    let mut plan = manager.validate(options)?;
+    let mut plan = options.validate(context)?;
     if context.risks.has_no_redis && !plan.locks_rows() {
         return Err(LockError::NotConfigured {
             reason: NEEDS_REDIS.into(),
@@ -77,8 +77,10 @@ fn check_call(manager: &ManagerInner, options: &LockOptions) -> Result<Plan, Loc
         return Err(LockError::invalid_call(&plan.lock.key, reason));
     }
     #[cfg(feature = "macros")]
-    super::abandoned::check(manager, options, &plan.lock.key)?;
-    shared_keys::check_braces(manager, &plan, options.has_braces_from_data)?;
+    if let Some(reason) = super::abandoned::refusal(manager, options) {
+        return Err(LockError::overloaded(&plan.lock.key, reason));
+    }
+    shared_keys::check_braces(&plan, &context.prefix, options.has_braces_from_data)?;
     shared_keys::check_functions(manager, &plan);
     Ok(plan)
 }

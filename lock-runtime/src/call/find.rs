@@ -66,14 +66,13 @@ impl PoolMonitor {
         retry_for: Duration,
     ) -> Result<(), LockError> {
         let context = &self.manager.context;
-        let runtime = &context.runtime;
         let key = plan.lock.key.clone();
         let _reserved = self.manager.quorum.reserve_capacity(&plan.lock.keys)?;
-        let began = runtime.now();
+        let began = context.now();
         loop {
-            let requested = runtime.now();
+            let requested = context.now();
             let shutdown = pin!(context.lifecycle.wait_until_closed(plan.lock.origin));
-            let left = retry_for.saturating_sub(runtime.since(began));
+            let left = retry_for.saturating_sub(context.since(began));
             let mut limits = Limits::of(context, plan);
             limits.max_wait = limits.max_wait.min(left.saturating_add(plan.lock.ttl));
             let probe = pin!(outcome.probe(limits, &key));
@@ -84,15 +83,15 @@ impl PoolMonitor {
                 self.manager.pools.record_response(self.pool);
                 return probed;
             }
-            let has_timed_out = runtime.since(requested) >= SLOW_FAILURE;
-            if !has_timed_out || runtime.since(began) >= retry_for {
+            let has_timed_out = context.since(requested) >= SLOW_FAILURE;
+            if !has_timed_out || context.since(began) >= retry_for {
                 return probed;
             }
         }
     }
 
     fn start_request(&mut self) {
-        let now = self.manager.context.runtime.now();
+        let now = self.manager.context.now();
         self.manager.pools.record_request(self.pool, now);
         self.requested_at = Some(now);
     }
@@ -122,7 +121,7 @@ impl PoolMonitor {
 
     fn record_failure(&mut self) {
         if let Some(began) = self.requested_at.take() {
-            let elapsed = self.manager.context.runtime.since(began);
+            let elapsed = self.manager.context.since(began);
             self.manager.pools.record_failure(self.pool, began, elapsed);
         }
     }
@@ -180,11 +179,11 @@ impl Guard {
         wait: &mut Wait,
     ) -> Result<(), NotRun> {
         monitor.counts_cancellation = false;
-        let runtime = &monitor.manager.context.runtime;
-        let began = wait.began.unwrap_or_else(|| runtime.now());
+        let context = &monitor.manager.context;
+        let began = wait.began.unwrap_or_else(|| context.now());
         let mut retry = self.request.clone();
         let whole_wait = retry.options.wait;
-        let wait_left = || Some(whole_wait?.saturating_sub(runtime.since(began)));
+        let wait_left = || Some(whole_wait?.saturating_sub(context.since(began)));
         // The database can fail again while the call waits for its lock.
         while monitor.needs_probe(&self.lease().inner().plan) {
             let plan = self.lease().inner().plan.clone();
@@ -201,7 +200,7 @@ impl Guard {
             retry.options.wait = wait_left();
             let lease = acquire_for_body(&retry, &self.span, wait).await;
             self.lease = Some(lease.map_err(|not_run| match not_run {
-                NotRun::Error(error) => NotRun::Error(error.with_elapsed(runtime.since(began))),
+                NotRun::Error(error) => NotRun::Error(error.with_elapsed(context.since(began))),
                 stored @ NotRun::Stored(_) => stored,
             })?);
             if retry.options.wait.is_some_and(|left| left.is_zero()) {

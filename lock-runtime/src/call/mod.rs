@@ -190,7 +190,7 @@ impl Guard {
         replay: &R,
     ) -> Result<R::Value, LockError> {
         if self.lease.is_some() {
-            if not_run.is_done() {
+            if let NotRun::Stored(_) | NotRun::Error(LockError::AlreadyDone { .. }) = not_run {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
                 // the next call can skip the job without a query.
                 self.lease().inner().succeed(None);

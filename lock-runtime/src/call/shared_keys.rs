@@ -13,16 +13,11 @@ const MAX_KEYS: usize = 1024;
 /// Checks a job, or a call with `remember` or `fenced`, for a key of the form `{L}`, which shares its stored values
 /// with the key `L`. Their Redis keys cannot change, because they name stored data. Fails if the braces came from
 /// an argument in the attribute's key template, and otherwise warns.
-pub(super) fn check_braces(
-    manager: &ManagerInner,
-    plan: &Plan,
-    is_from_data: bool,
-) -> Result<(), LockError> {
+pub(super) fn check_braces(plan: &Plan, prefix: &str, is_from_data: bool) -> Result<(), LockError> {
     if !(plan.is_job() || plan.stored().is_some() || plan.lock.fenced) {
         return Ok(());
     }
     let name = plan.lock.name;
-    let prefix = &manager.context.prefix;
     let mut all = plan.lock.keys.iter();
     let Some(key) = all.find(|key| is_alias(key.as_str(), prefix)) else {
         return Ok(());

@@ -4,11 +4,13 @@ mod lifecycle;
 pub(crate) mod replay_log;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::node::risks::RiskSettings;
 use crate::runtime::Runtime;
 use crate::telemetry::{Counters, LogTimer};
-use crate::token::{LockOwner, Token, Tokens};
+use crate::token::{LockOwner, Tokens};
+use crate::util::time;
 use crate::util::wall_clock::WallClock;
 
 pub(crate) use lifecycle::{Lifecycle, Origin, wait_until};
@@ -18,12 +20,15 @@ use replay_log::ReplayLog;
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) prefix: Box<str>,
-    /// Runs the manager's tasks and timers, and has its monotonic clock.
+    pub(crate) max_ttl: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) wall_clock: WallClock,
     pub(crate) counters: Counters,
     pub(crate) log_timer: LogTimer,
     pub(crate) lifecycle: Lifecycle,
+    /// Bounds the database writes that are retried in the background.
+    #[cfg(feature = "remember")]
+    pub(crate) late_write_bytes: Arc<tokio::sync::Semaphore>,
     pub(crate) risks: RiskSettings,
     /// `None` unless all nodes are [`memory`](crate::memory) nodes, and were added in code.
     pub(crate) test_mode: Option<TestMode>,
@@ -45,14 +50,17 @@ pub(crate) enum TestMode {
 }
 
 impl Context {
-    pub(crate) fn new(prefix: &str, runtime: Runtime) -> Self {
+    pub(crate) fn new(prefix: &str, max_ttl: Duration, runtime: Runtime) -> Self {
         Self {
             prefix: prefix.into(),
+            max_ttl,
             runtime,
             wall_clock: WallClock::System,
             counters: Counters::default(),
             log_timer: LogTimer::default(),
             lifecycle: Lifecycle::default(),
+            #[cfg(feature = "remember")]
+            late_write_bytes: Arc::new(tokio::sync::Semaphore::new(16 << 20)),
             risks: RiskSettings::default(),
             test_mode: None,
             label: None,
@@ -60,14 +68,22 @@ impl Context {
         }
     }
 
-    /// Draws a random owner token with the label of this process.
-    pub(crate) fn new_token(&self) -> Result<Token, getrandom::Error> {
-        self.owner_tokens.fresh(self.label.as_ref())
+    /// Returns the current time on the monotonic clock that measures leases.
+    pub(crate) fn now(&self) -> Instant {
+        if self.runtime.follows_caller {
+            time::now().into_std()
+        } else {
+            Instant::now()
+        }
     }
 
-    /// Draws a random owner for a row in the database.
+    pub(crate) fn since(&self, earlier: Instant) -> Duration {
+        self.now().saturating_duration_since(earlier)
+    }
+
+    /// Draws a random owner with the label of this process, for a row in the database.
     pub(crate) fn new_owner(&self) -> Result<LockOwner, getrandom::Error> {
-        Ok(self.new_token()?.owner())
+        Ok(self.owner_tokens.fresh(self.label.as_ref())?.owner())
     }
 
     pub(crate) fn simulates_outage(&self) -> bool {

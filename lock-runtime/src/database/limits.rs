@@ -144,17 +144,17 @@ pub(super) async fn within_and_was_idle<T>(
     time: Duration,
     work: impl Future<Output = T>,
 ) -> (Option<T>, bool) {
-    let runtime = &limits.context.runtime;
+    let context = limits.context;
     let period = limits.ttl.max(Duration::from_secs(1));
-    let began = runtime.now();
+    let began = context.now();
     let mut work = pin!(work);
     let mut was_idle = false;
     loop {
-        let polled = runtime.now();
-        let left = time.saturating_sub(runtime.since(began));
-        let output = within(limits.context, left.min(period / 2), &mut work).await;
-        was_idle |= runtime.since(polled) >= period;
-        if output.is_some() || runtime.since(began) >= time {
+        let polled = context.now();
+        let left = time.saturating_sub(context.since(began));
+        let output = within(context, left.min(period / 2), &mut work).await;
+        was_idle |= context.since(polled) >= period;
+        if output.is_some() || context.since(began) >= time {
             return (output, was_idle);
         }
     }

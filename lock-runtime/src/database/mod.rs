@@ -18,8 +18,6 @@ pub(crate) mod exposure;
 pub(crate) mod failure;
 pub(crate) mod given;
 pub(crate) mod health;
-#[cfg(feature = "remember")]
-pub(crate) mod late_writes;
 pub(crate) mod limits;
 pub(crate) mod locked_row;
 pub(crate) mod outlines;

@@ -18,9 +18,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::late_writes::LateWrites;
 use super::limits::{Limits, sleep_for};
 use super::locked_row::{self, Row};
 use super::receipt::{self, Done, Mark, Receipt};
@@ -41,11 +40,13 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration
 /// How long a background task retries storing a result or withdrawing an in-doubt marker.
 const BACKGROUND_RETRY_TIMEOUT: Duration = Duration::from_hours(1);
 
+/// The minimum size counted for a background write, which limits their number to 4,096.
+const MIN_BYTES_PER_WRITE: usize = 4 << 10;
+
 /// One call's handle to the row that stores its result or in-doubt marker.
 pub(crate) struct ResultRow<D> {
     database: D,
     context: Arc<Context>,
-    late_writes: LateWrites,
     plan: Plan,
     /// The owner token of this call's in-doubt marker, set before the marker is written.
     owner: OnceLock<LockOwner>,
@@ -64,17 +65,23 @@ enum RowState {
 }
 
 impl<D: Database + Send + 'static> ResultRow<D> {
-    pub(crate) fn new(database: D, late_writes: LateWrites, lease: &LeaseInner) -> Self {
+    pub(crate) fn new(database: D, lease: &LeaseInner) -> Self {
         Self {
             database,
             context: Arc::clone(lease.context()),
-            late_writes,
             plan: lease.plan.clone(),
             owner: OnceLock::new(),
             mark_expiry: OnceLock::new(),
             is_in_sqlite: AtomicBool::new(false),
             in_redis: OnceLock::new(),
         }
+    }
+
+    /// Reserves room for a write that is retried in the background. Returns `None` if there is not enough.
+    fn reserve_late_write(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = bytes.max(MIN_BYTES_PER_WRITE).try_into().ok()?;
+        let room = Arc::clone(&self.context.late_write_bytes);
+        room.try_acquire_many_owned(bytes).ok()
     }
 
     fn limits(&self) -> Limits<'_> {
@@ -86,13 +93,8 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         limits: Limits<'a>,
         sweep_name: Option<&'static str>,
     ) -> Result<(Row<'a, D::Session>, RowState), LockError> {
-        let row = locked_row::lock(
-            &self.database,
-            limits,
-            self.plan.lock.key.clone(),
-            sweep_name,
-        )
-        .await?;
+        let key = self.plan.lock.key.clone();
+        let row = locked_row::lock(&self.database, limits, key, sweep_name).await?;
         let state = match row.found.as_ref().map(receipt::Stored::read) {
             None => RowState::Nothing,
             Some(Some(Receipt::Mark(mark))) => RowState::Mark(mark),
@@ -136,7 +138,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         let permit = self
             .mark_expiry
             .get()
-            .and_then(|_| self.late_writes.reserve(text.len()));
+            .and_then(|_| self.reserve_late_write(text.len()));
         let (Some(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
             return false;
         };
@@ -200,7 +202,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
         step: impl Fn(Limits<'a>) -> F,
     ) -> Result<T, LockError> {
         let mut limits = self.limits();
-        let began = self.context.runtime.now();
+        let began = self.context.now();
         limits.max_wait = limits.step_timeout();
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         loop {
@@ -216,7 +218,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
                 Err(LockError::TransactionRefused { .. }) => time == BACKGROUND_RETRY_TIMEOUT,
                 _ => false,
             };
-            let has_timed_out = self.context.runtime.since(began) >= time;
+            let has_timed_out = self.context.since(began) >= time;
             if !is_transient || has_timed_out || self.context.lifecycle.is_stopped() {
                 return ended;
             }
@@ -304,7 +306,7 @@ impl<D: Database + Send + 'static> ResultRow<D> {
             let first = self.retry(self.limits().step_timeout(), delete).await;
             let has_failed = first.is_err();
             drop((sender.send(first), shutdown_guard));
-            if has_failed && let Some(_permit) = self.late_writes.reserve(0) {
+            if has_failed && let Some(_permit) = self.reserve_late_write(0) {
                 drop(self.retry(BACKGROUND_RETRY_TIMEOUT, delete).await);
             }
         });

@@ -75,7 +75,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
     let Limits {
         context, max_wait, ..
     } = limits;
-    let began = context.runtime.now();
+    let began = context.now();
     let failed = |error| to_lock_error(key.clone(), Step::Begin, &error);
     let max_backoff = limits.busy_after.map(|_| MAX_ROW_LOCK_BACKOFF);
     let mut backoff = Backoff::new(BACKOFF_RANGE.0, max_backoff.unwrap_or(BACKOFF_RANGE.1));
@@ -83,7 +83,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
     let wait = limits.busy_after.unwrap_or(max_wait);
     let mut only_checks_rows = false;
     loop {
-        let limit = max_wait.saturating_sub(context.runtime.since(began)) + RESPONSE_MARGIN;
+        let limit = max_wait.saturating_sub(context.since(began)) + RESPONSE_MARGIN;
         let connect = |time| within(context, time, database.connect());
         let counted = Arc::clone(&CONNECTION_WAITERS);
         let session =
@@ -97,7 +97,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         });
         let mut session = session.map_err(failed)?;
 
-        let left = max_wait.saturating_sub(context.runtime.since(began));
+        let left = max_wait.saturating_sub(context.since(began));
         let limit = RESPONSE_MARGIN
             + match session.dialect() {
                 Dialect::Postgres => left.min(limits.step_timeout()),
@@ -107,7 +107,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
         let row_wait = if only_checks_rows {
             RowWait::Minimal
         } else {
-            RowWait::UpTo(wait.saturating_sub(context.runtime.since(began)))
+            RowWait::UpTo(wait.saturating_sub(context.since(began)))
         };
         let attempt = statements.attempt(&mut session, &mut table, row_wait);
         let (output, was_idle) = within_and_was_idle(limits, limit, attempt).await;
@@ -138,7 +138,7 @@ pub(super) async fn open<D: Database, O: FirstStatements>(
             session.discard();
         }
         drop(session);
-        let waited = context.runtime.since(began);
+        let waited = context.since(began);
         let attempt = Attempt {
             failure,
             table,

@@ -20,7 +20,7 @@ const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
-    if lease.run.start(lease.context().runtime.now(), due(lease)) {
+    if lease.run.start(lease.context().now(), due(lease)) {
         lease.context().lifecycle.unlogged_runs.enter();
     }
     let name = lease.name();
@@ -66,8 +66,7 @@ pub(super) fn succeeded(lease: &LeaseInner) {
 /// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the
 /// run, and it takes effect for the later of the two.
 pub(crate) fn ensure_end(lease: &LeaseInner) {
-    let is_pending = lease.run.awaits_repeat() || lease.functions.load(Ordering::SeqCst) > 0;
-    if is_pending {
+    if lease.run.awaits_repeat() || lease.functions.load(Ordering::SeqCst) > 0 {
         return;
     }
     let Some(_line) = EndLine::claim(lease) else {

@@ -128,7 +128,7 @@ pub(super) fn note_own_run(manager: &ManagerInner, plan: &Plan) {
 
 /// Returns for how long the job has only found last runs with another schedule, including the one that it found now.
 fn time_displaced(manager: &ManagerInner, plan: &Plan) -> Duration {
-    let now = manager.context.runtime.now();
+    let now = manager.context.now();
     let mut displaced = manager.displaced_jobs.locked();
     if displaced.len() >= MAX_KEYS {
         displaced.clear();

@@ -71,7 +71,7 @@ async fn change(
 ) -> Result<(), LockError> {
     let change = |reruns: &mut _| change(reruns, key.clone());
     let quorum = &manager.quorum;
-    let reruns = quorum.change_reruns(&key, manager.max_ttl, change).await?;
+    let reruns = quorum.change_reruns(&key, change).await?;
     manager.reruns.update(quorum, reruns);
     RERUNS_CHANGED.send_replace(());
     Ok(())

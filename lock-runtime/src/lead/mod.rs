@@ -179,6 +179,7 @@ impl Lead {
         Fut: Future,
     {
         let manager = &self.locks.inner;
+        let acquirer = &manager.acquirer;
         let key = self.request.options.first_key();
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         while manager.context.lifecycle.is_open() {
@@ -194,18 +195,16 @@ impl Lead {
             };
             match error {
                 LockError::Busy { .. } => {
-                    let (acquirer, plan) =
-                        (&manager.acquirer, manager.validate(&self.request.options)?);
+                    let plan = self.request.options.validate(&manager.context)?;
                     acquirer.pause(acquirer.until_free(&plan.policy())).await?;
                 }
                 LockError::Lost { .. } | LockError::CommitUnknown { .. } => {
                     // This process may have caused the loss, so wait long enough for a standby to take over.
                     let pause = async { sleep(backoff.next().max(TAKEOVER_TIME)).await };
-                    manager.acquirer.pause(pause).await?;
+                    acquirer.pause(pause).await?;
                 }
                 LockError::NoQuorum { .. } | LockError::Overloaded { .. } => {
-                    manager
-                        .acquirer
+                    acquirer
                         .pause(async { sleep(backoff.next()).await })
                         .await?;
                 }
@@ -226,12 +225,8 @@ impl Lead {
         if self.is_graceful {
             return Some(task.await);
         }
-        let shutdown = self
-            .locks
-            .inner
-            .context
-            .lifecycle
-            .wait_until_closed(Origin::New);
+        let lifecycle = &self.locks.inner.context.lifecycle;
+        let shutdown = lifecycle.wait_until_closed(Origin::New);
         match select(pin!(shutdown), pin!(task)).await {
             Either::Left(_) => None,
             Either::Right((value, _)) => Some(value),

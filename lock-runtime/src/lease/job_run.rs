@@ -87,7 +87,7 @@ pub(crate) fn last_run(lease: &LeaseInner) -> Option<StoredRecord> {
 /// How long the body of the job has been running.
 pub(crate) fn run_time(lease: &LeaseInner) -> Duration {
     let start = lease.run.start.get();
-    start.map_or(Duration::ZERO, |(at, _)| lease.context().runtime.since(*at))
+    start.map_or(Duration::ZERO, |(at, _)| lease.context().since(*at))
 }
 
 /// Records that this process waited for `holder` before it acquired the lock.

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::held::Held;
 use crate::local_queue::Turn;
 use crate::node::{Content, Kind, Lookup, StoredValue};
 use crate::options::Plan;
 use crate::quorum::{Grant, Proposed};
-use crate::telemetry::{CALL_LINES, CallMetrics, ResultOutcome, log_or_print, report};
+use crate::telemetry::{CALL_LINES, ResultOutcome, log_or_print, report};
 
 /// Receives the stored result if the nodes chose another run's result. Otherwise, the channel closes once the caller
 /// may return its own.
@@ -42,18 +43,12 @@ impl FreshResult {
 
     /// Queues the release that stores the result, and awaits the outcome in a background task that outlives the caller.
     /// That task keeps the turn, so no queued caller runs the function while the result is still undecided.
-    pub(super) fn store(
-        self,
-        name: &'static str,
-        metrics: CallMetrics,
-        turn: Option<Turn>,
-        grant: Grant,
-        is_held: bool,
-    ) {
-        let quorum = Arc::clone(&grant.quorum);
+    pub(super) fn store(self, held: &Held, turn: Option<Turn>, grant: Grant, is_held: bool) {
+        let context = Arc::clone(&grant.quorum.context);
+        let (name, metrics) = (held.name, held.metrics.clone());
         let marks = grant.marks().filter(|_| self.deletes_marks);
         let mut storing = grant.store(Arc::clone(&self.content), self.ttl, is_held);
-        Arc::clone(&quorum.context).runtime.spawn(async move {
+        Arc::clone(&context).runtime.spawn(async move {
             let (outcome, result) = match storing.outcome().await {
                 Proposed::Chosen(chosen) if chosen.content != self.content => {
                     (ResultOutcome::Superseded, chosen)
@@ -63,7 +58,7 @@ impl FreshResult {
                 }
                 Proposed::Chosen(own) => (ResultOutcome::Fresh, own),
                 Proposed::Unconfirmed(own) => {
-                    quorum.context.counters.results_unconfirmed.add();
+                    context.counters.results_unconfirmed.add();
                     (ResultOutcome::Unconfirmed, own)
                 }
             };

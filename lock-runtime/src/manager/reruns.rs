@@ -89,11 +89,11 @@ impl KnownReruns {
     /// Starts a background refresh if one is due, and returns the time until the next one.
     fn refresh_if_due(self: &Arc<Self>, quorum: &Arc<Quorum>, key: &LockKey) -> Duration {
         let mut last = self.last_refresh.locked();
-        let since = last.map_or(REFRESH_INTERVAL, |last| quorum.context.runtime.since(last));
+        let since = last.map_or(REFRESH_INTERVAL, |last| quorum.context.since(last));
         if since < REFRESH_INTERVAL {
             return REFRESH_INTERVAL.saturating_sub(since);
         }
-        *last = Some(quorum.context.runtime.now());
+        *last = Some(quorum.context.now());
         drop(last);
         // The task timestamps new requests, but can only extrapolate from the last reading of a user's clock.
         quorum.context.wall_clock.now();

@@ -394,10 +394,8 @@ pub(crate) mod testing {
     const TIMEOUT: Duration = Duration::from_secs(5);
 
     pub(crate) fn owner(key: &str) -> Arc<Ownership> {
-        Ownership::new(
-            key.into(),
-            crate::token::Tokens::default().fresh(None).expect("random"),
-        )
+        let token = crate::token::Tokens::default().fresh(None);
+        Ownership::new(key.into(), token.expect("random"))
     }
 
     pub(crate) fn acquire(owner: &Arc<Ownership>, ttl: Duration) -> Arc<NodeCommand> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Job, LockOptions, Work};
+use crate::context::Context;
 use crate::quorum::Schedule;
 use crate::util::wall_clock::{WallClock, span};
 
@@ -23,23 +24,23 @@ impl LockOptions {
     ///
     /// A job's default is at most half of the window in which its run may start, which leaves the other half for another
     /// replica after a crash.
-    pub(super) fn choose_ttl(
-        &self,
-        work: &Work,
-        max_ttl: Duration,
-        clock: &WallClock,
-    ) -> Option<Duration> {
+    pub(super) fn choose_ttl(&self, work: &Work, context: &Context) -> Option<Duration> {
         if self.ttl.is_some() || !self.extend || !self.hold_at_least().is_zero() {
             return self.ttl;
         }
         let (longest, window) = match work {
             Work::Stored(stored) if stored.is_once_per => (ONCE_PER_TTL, None),
-            Work::Job(job) => (DEFAULT_TTL, start_window_length(job, clock)),
+            Work::Job(job) => (DEFAULT_TTL, start_window_length(job, &context.wall_clock)),
             _ => (DEFAULT_TTL, None),
         };
         let for_job = window.map(|time| MIN_JOB_TTL.max(time / 2));
-        let limits = [for_job, self.max_hold.as_deref().copied(), Some(max_ttl)].into_iter();
-        Some(limits.flatten().fold(longest, Duration::min).max(MIN_TTL))
+        let limits = [
+            for_job,
+            self.max_hold.as_deref().copied(),
+            Some(context.max_ttl),
+        ];
+        let limits = limits.into_iter().flatten();
+        Some(limits.fold(longest, Duration::min).max(MIN_TTL))
     }
 
     pub(super) fn choose_max_hold(&self, ttl: Duration) -> Option<Duration> {
@@ -61,6 +62,7 @@ fn start_window_length(job: &Job, clock: &WallClock) -> Option<Duration> {
 mod tests {
     use super::*;
     use crate::options::RememberOptions;
+    use crate::runtime::Runtime;
 
     #[test]
     fn the_defaults_of_once_per_fit_each_other_and_the_manager() {
@@ -82,7 +84,8 @@ mod tests {
                 })),
                 ..LockOptions::new(["k".into()].into())
             };
-            let plan = options.validate(Duration::from_secs(max_ttl), &WallClock::System);
+            let context = Context::new("", Duration::from_secs(max_ttl), Runtime::of_caller());
+            let plan = options.validate(&context);
             let lock = plan.expect("valid options").lock;
             let max_hold = lock.max_hold.unwrap_or_default();
             assert_eq!((lock.ttl.as_secs(), max_hold.as_secs()), expected);

@@ -85,7 +85,7 @@ impl LockSettings {
 }
 
 impl Plan {
-    pub(crate) fn job(&self) -> Option<&Job> {
+    fn job(&self) -> Option<&Job> {
         match &self.work {
             Work::Job(job) => Some(job),
             Work::Plain | Work::Stored(_) => None,

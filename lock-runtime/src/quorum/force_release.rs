@@ -43,7 +43,6 @@ impl Quorum {
         &self,
         key: &LockKey,
         index: u16,
-        max_ttl: Duration,
     ) -> Vec<Result<Taken, NodeError>> {
         self.startup.finished().await;
         let wire_key = PermitKeys::of(key.prefixed(&self.context.prefix)).key(index);
@@ -55,6 +54,7 @@ impl Quorum {
                 deadline: self.long_deadline(),
             })
         };
+        let max_ttl = self.context.max_ttl;
         let first = request(max_ttl, None);
         let answers = self.ask_all(first.deadline, |node, _| {
             node.force_release(Arc::clone(&first))

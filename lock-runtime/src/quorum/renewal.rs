@@ -78,7 +78,7 @@ impl Renewal {
     ) -> RenewalRound {
         let slot = self.slot(send_by).await;
         let quorum = &self.quorum;
-        let sent = quorum.context.runtime.now();
+        let sent = quorum.context.now();
         let action = Action::Renew {
             ttl: self.ttl,
             fence: self.fence.clone(),

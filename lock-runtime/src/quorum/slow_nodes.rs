@@ -31,7 +31,7 @@ impl Quorum {
     /// node's latency and keeps the node first.
     pub(super) async fn ranks_for_request(&self, wire_key: &str) -> Vec<usize> {
         let seen_at = *self.slow_waiter_seen_at.locked();
-        if seen_at.is_some_and(|at| self.context.runtime.since(at) < YIELD_PERIOD) {
+        if seen_at.is_some_and(|at| self.context.since(at) < YIELD_PERIOD) {
             let health = self.health(wire_key);
             let ranks = self.ranks(wire_key);
             if is_slow(&health, ranks[0])
@@ -52,7 +52,7 @@ impl Quorum {
     /// Records that a release found a waiter on `node`, if that node is slow.
     pub(super) fn record_waiter_on(&self, node: usize, wire_key: &str) {
         if is_slow(&self.health(wire_key), node) {
-            *self.slow_waiter_seen_at.locked() = Some(self.context.runtime.now());
+            *self.slow_waiter_seen_at.locked() = Some(self.context.now());
         }
     }
 

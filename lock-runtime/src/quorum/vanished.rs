@@ -35,7 +35,7 @@ impl MissingVotes {
     }
 
     pub(super) fn add(&self, quorum: &Quorum, node: usize) {
-        if quorum.context.runtime.now() >= self.until {
+        if quorum.context.now() >= self.until {
             return;
         }
         let bit = 1 << node;

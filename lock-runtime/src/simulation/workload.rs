@@ -104,12 +104,12 @@ pub(super) fn manager(
         nodes,
         Duration::from_millis(shared.scenario.node_timeout),
         fences,
-        crate::context::Context::new("", Runtime::of_caller()),
+        crate::context::Context::new("", Duration::from_millis(max_ttl), Runtime::of_caller()),
     );
     // The log's throttle is shared by all worlds, and its timer would outlast this one.
     quorum.context.log_timer.start();
     LockManager {
-        inner: Arc::new(ManagerInner::new(quorum, Duration::from_millis(max_ttl))),
+        inner: Arc::new(ManagerInner::new(quorum)),
     }
 }
 

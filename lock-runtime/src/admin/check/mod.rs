@@ -21,7 +21,7 @@ pub use report::{Report, ServerReport, ServerState};
 use findings::{Deployment, DiagnosedNode};
 
 /// Implements [`LockManager::check`](crate::LockManager::check).
-pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
+pub(crate) async fn check(quorum: &Arc<Quorum>) -> Report {
     // Wait much longer than `node_timeout`, so that nodes that are too slow for locks can still be diagnosed.
     const MIN_TIMEOUT: Duration = Duration::from_secs(2);
     let limit = quorum.node_timeout.saturating_mul(10).max(MIN_TIMEOUT);
@@ -44,7 +44,7 @@ pub(crate) async fn check(quorum: &Arc<Quorum>, max_ttl: Duration) -> Report {
     Report::new(&Deployment {
         needed: quorum.majority(),
         node_timeout: quorum.node_timeout,
-        max_ttl,
+        max_ttl: quorum.context.max_ttl,
         risks: quorum.context.risks.clone(),
         nodes: nodes
             .map(|(node, servers)| DiagnosedNode {

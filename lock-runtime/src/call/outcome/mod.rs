@@ -128,12 +128,7 @@ impl Outcome for Nodes {
         if !lease.plan.can_write_mark() {
             return Ok((self, ()));
         }
-        let check_lease = || {
-            lease
-                .left()
-                .map(drop)
-                .map_err(|end| lease.not_started_error(end))
-        };
+        let check_lease = || lease.check_can_start();
         let marks = no_return::earlier_marks(lease).map_err(NotRun::Error)?;
         let earlier_mark = Box::pin(async move { marks.read_age(&check_lease).await }).await;
         let earlier_mark = earlier_mark.map_err(NotRun::Error)?;
@@ -197,13 +192,6 @@ impl NotRun {
                 Self::Error(error)
             }
         }
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        matches!(
-            self,
-            Self::Stored(_) | Self::Error(LockError::AlreadyDone { .. })
-        )
     }
 }
 

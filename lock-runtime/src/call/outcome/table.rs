@@ -63,7 +63,7 @@ impl<D: Database + Send + 'static> Outcome for ResultsIn<D> {
             let checked = while_held(lease, manager.key_check.before_call(&self.0, lease)).await;
             checked.map_err(NotRun::Error)?;
 
-            let row = Arc::new(ResultRow::new(self.0, manager.late_writes.clone(), lease));
+            let row = Arc::new(ResultRow::new(self.0, lease));
             let found = while_held(lease, row.find_result()).await;
             if let Some(result) = found.map_err(NotRun::Error)? {
                 return Err(NotRun::Stored(result.into()));

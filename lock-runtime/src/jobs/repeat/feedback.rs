@@ -227,7 +227,7 @@ impl Reports {
         plan: &Plan,
         acquired: &Result<Lease, NotAcquired>,
     ) {
-        let at = manager.context.runtime.now();
+        let at = manager.context.now();
         let awaited = |lease| AwaitedRun::new(lease, self.is_retry(plan, at));
         let report = JobReport {
             manager: Arc::clone(manager),

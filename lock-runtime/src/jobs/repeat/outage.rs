@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use super::feedback::{JobId, JobReport};
-use super::plan::Planner;
+use super::plan::Planners;
 
 #[derive(Default)]
 pub(super) struct DatabaseOutage {
@@ -40,7 +40,7 @@ impl DatabaseOutage {
     pub(super) fn update(
         &mut self,
         call: Option<AffectedCall>,
-        planners: &mut HashMap<JobId, Planner>,
+        planners: &mut Planners,
         now: Instant,
     ) -> bool {
         self.update_grace_period(call, planners);
@@ -60,7 +60,7 @@ impl DatabaseOutage {
 
         // No job is left to overtake, so the failing jobs are no longer skipped on their behalf.
         self.reached_jobs = 0;
-        for pause in planners.values_mut().filter_map(|plan| plan.pause.as_mut()) {
+        for pause in planners.values_mut().filter_map(|it| it.pause.as_mut()) {
             pause.forces_skip = false;
         }
         false
@@ -68,14 +68,10 @@ impl DatabaseOutage {
 
     /// All jobs share one grace period, because separate ones would add up. It starts when the failing job got its lock,
     /// because waiting for a connection also delays the later jobs.
-    fn update_grace_period(
-        &mut self,
-        call: Option<AffectedCall>,
-        planners: &HashMap<JobId, Planner>,
-    ) {
-        let is_down = planners.values().any(|plan| plan.is_database_down);
+    fn update_grace_period(&mut self, call: Option<AffectedCall>, planners: &Planners) {
+        let is_down = planners.values().any(|it| it.is_database_down);
         let end = || {
-            let grace = planners.values().map(|plan| plan.grace).min()?;
+            let grace = planners.values().map(|it| it.grace).min()?;
             call?.since.checked_add(grace)
         };
         self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);

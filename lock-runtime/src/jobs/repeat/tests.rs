@@ -79,9 +79,7 @@ impl World {
             .nodes
             .each_ref()
             .map(|node| Arc::new(node.connection()));
-        let locks = LockManager {
-            inner: Arc::new(embedded(connections.clone(), TestMode::InMemory)),
-        };
+        let locks = embedded(connections.clone(), TestMode::InMemory);
         let job = locks
             .lock("job")
             .ttl(TTL)

@@ -26,7 +26,7 @@ pub(super) use renewal::LateRenewal;
 pub(crate) struct Held {
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) metrics: CallMetrics,
-    name: &'static str,
+    pub(super) name: &'static str,
     pub(super) ttl: Duration,
     redis: RedisUse,
     /// Whether the lock is renewed on the nodes.
@@ -76,7 +76,7 @@ impl Held {
         metrics: CallMetrics,
         mut grants: PerKey<(Turn, Grant)>,
     ) -> Self {
-        let acquired = quorum.context.runtime.now();
+        let acquired = quorum.context.now();
         let until = grants.iter().map(|(_, grant)| grant.until()).min();
         let confirmed_at = grants.iter().map(|(_, grant)| grant.sent).min();
         let expiry = if lock.redis.is_optional() {
@@ -237,7 +237,7 @@ impl Held {
                     // The result's retries are timed by the lock's expiry, which each renewal has moved.
                     grant.sent = state.confirmed_at.unwrap_or(grant.sent);
                     grant.released_by = is_held.then(|| self.tenure.clone());
-                    result.store(self.name, self.metrics.clone(), turn, grant, is_held);
+                    result.store(self, turn, grant, is_held);
                 }
                 PerKey::new()
             }
@@ -303,7 +303,7 @@ impl Held {
     }
 
     pub(super) fn now(&self) -> Instant {
-        self.quorum.context.runtime.now()
+        self.quorum.context.now()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

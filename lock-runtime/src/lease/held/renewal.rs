@@ -82,7 +82,7 @@ impl Held {
     pub(in crate::lease) fn used_ttl(&self) -> Duration {
         let confirmed_at = self.state().confirmed_at;
         let since = confirmed_at.unwrap_or(self.acquired);
-        self.quorum.context.runtime.since(since)
+        self.quorum.context.since(since)
     }
 
     /// Whether another renewal would only queue behind an earlier one.

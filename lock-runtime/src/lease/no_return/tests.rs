@@ -109,9 +109,9 @@ fn manager(connections: [Arc<Connection>; 3]) -> LockManager {
         nodes,
         10 * TTL,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", TTL, Runtime::of_caller()),
     );
-    let inner = Arc::new(ManagerInner::new(quorum, TTL));
+    let inner = Arc::new(ManagerInner::new(quorum));
     LockManager { inner }
 }
 

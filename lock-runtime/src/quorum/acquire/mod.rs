@@ -134,7 +134,6 @@ impl Quorum {
     pub(super) async fn acquire_to_clear(
         self: &Arc<Self>,
         key: &LockKey,
-        max_ttl: Duration,
         lookup: Lookup,
     ) -> Result<Grant, LockError> {
         /// If the process dies, the lock expires within this time.
@@ -143,7 +142,7 @@ impl Quorum {
             fence_count: 1,
             lookup: Some(lookup),
             has_priority: true,
-            ..AcquireRequest::new(key, TTL.min(max_ttl))
+            ..AcquireRequest::new(key, TTL.min(self.context.max_ttl))
         };
         let acquired = self.attempt(&request, Strategy::AllAtOnce).await;
         acquired.map_err(|error| match error.into_error(key) {

@@ -227,12 +227,11 @@ impl Round {
         if self.read(|replies| replies.iter().flatten().all(is_held_or_done)) {
             self.grant.owner.sent_to.seal();
             if self.read(|replies| replies.contains(&None)) {
-                return Arc::clone(&self.grant.quorum.context)
-                    .runtime
-                    .spawn(async move {
-                        self.replies.wait_for_all().await;
-                        self.exclude_rejecting_nodes();
-                    });
+                let context = Arc::clone(&self.grant.quorum.context);
+                return context.runtime.spawn(async move {
+                    self.replies.wait_for_all().await;
+                    self.exclude_rejecting_nodes();
+                });
             }
         }
         self.exclude_rejecting_nodes();

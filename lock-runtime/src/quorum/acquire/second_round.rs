@@ -23,7 +23,7 @@ impl Round {
         match decision {
             // Every node responds or times out within `node_timeout`, so any further delay is in this process.
             Decision::Granted => {
-                self.time_left().is_zero() && self.grant.until() <= quorum.context.runtime.now()
+                self.time_left().is_zero() && self.grant.until() <= quorum.context.now()
             }
             Decision::NoQuorum => self.read(|replies| {
                 let failed = count(replies, |answer| match answer {
@@ -67,13 +67,13 @@ impl Round {
     /// Whether the round has taken more than twice `node_timeout`. Without a stall, it would have timed out after one.
     fn was_stalled(&self) -> bool {
         let quorum = &self.grant.quorum;
-        quorum.context.runtime.since(self.grant.sent) / 2 > quorum.node_timeout
+        quorum.context.since(self.grant.sent) / 2 > quorum.node_timeout
     }
 
     /// The remainder of this round's `node_timeout`.
     fn time_left(&self) -> Duration {
         let quorum = &self.grant.quorum;
-        let elapsed = quorum.context.runtime.since(self.grant.sent);
+        let elapsed = quorum.context.since(self.grant.sent);
         quorum.node_timeout.saturating_sub(elapsed)
     }
 }

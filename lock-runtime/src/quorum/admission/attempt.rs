@@ -61,7 +61,7 @@ impl Quorum {
         let Some(send_by) = send_by else {
             return admitted.await;
         };
-        if self.context.runtime.now() < send_by
+        if self.context.now() < send_by
             && let Ok(outcome) = timeout_at(send_by.into(), admitted).await
         {
             return outcome;

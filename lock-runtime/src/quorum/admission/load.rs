@@ -29,7 +29,7 @@ impl Load {
                 .min(),
         };
         Self {
-            now: quorum.context.runtime.now(),
+            now: quorum.context.now(),
             node_timeout: quorum.node_timeout,
             lag,
             overdue_since: overdue_since.map(Into::into),

@@ -122,7 +122,7 @@ impl Retries {
         } else {
             (&self.records, 1)
         };
-        let now = quorum.context.runtime.now();
+        let now = quorum.context.now();
         let retry = Arc::new(Retry {
             release: Arc::clone(release),
             expires: now.checked_add(time).unwrap_or(now),
@@ -211,9 +211,7 @@ impl Drop for Retry {
         quorum.retries.locks.add_permits(room);
         if *self.missing.get_mut() > 0 {
             quorum.context.counters.releases_abandoned.add();
-            quorum
-                .retries
-                .abandon(quorum.context.runtime.now(), self.expires);
+            quorum.retries.abandon(quorum.context.now(), self.expires);
         }
         quorum.context.lifecycle.releases.leave();
     }
@@ -233,7 +231,7 @@ impl Task {
         let mut backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         while !self.is_done {
             sleep(backoff.next()).await;
-            let now = self.quorum.context.runtime.now();
+            let now = self.quorum.context.now();
             self.queue().locked().remove_expired(now);
             while self.send_batch().await {
                 backoff = Backoff::new(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
@@ -270,7 +268,7 @@ impl Task {
     }
 
     fn exempt_urgent_results(&self) {
-        let now = self.quorum.context.runtime.now();
+        let now = self.quorum.context.now();
         let mut queue = self.queue().locked();
         let Queue {
             unlimited, results, ..
@@ -292,7 +290,7 @@ impl Task {
     ) -> Vec<(Arc<Retry>, Response)> {
         let mut sent = Vec::new();
         let mut room = max_in_flight(self.quorum.node_timeout);
-        let now = self.quorum.context.runtime.now();
+        let now = self.quorum.context.now();
         while room > 0 {
             let Some(retry) = pop(&mut self.queue().locked()) else {
                 break;

@@ -48,7 +48,7 @@ impl Quorum {
         else {
             return;
         };
-        let ended = self.context.runtime.now();
+        let ended = self.context.now();
         let token = fence.token();
         let mut state = self.late_records.0.locked();
         let has_task = state.is_some();
@@ -85,9 +85,7 @@ impl Quorum {
         let job = run.schedule.job();
         let records = states.filter_map(|state| state.record.as_ref());
         let (cleared, _) = latest(records.clone());
-        let left = job
-            .retention
-            .saturating_sub(self.context.runtime.since(run.ended));
+        let left = job.retention.saturating_sub(self.context.since(run.ended));
         let is_known = records.filter(|stored| job.is_done(stored)).count() >= self.majority();
         if is_known || cleared >= run.token || left.is_zero() {
             return true;
@@ -119,10 +117,8 @@ impl Quorum {
 }
 
 async fn deliver(quorum: Weak<Quorum>) {
-    while let Some(quorum) = quorum
-        .upgrade()
-        .filter(|it| !it.context.lifecycle.is_stopped())
-    {
+    let is_running = |quorum: &Arc<Quorum>| !quorum.context.lifecycle.is_stopped();
+    while let Some(quorum) = quorum.upgrade().filter(is_running) {
         let has_runs = {
             let mut state = quorum.late_records.0.locked();
             state.take_if(|runs| runs.is_empty());

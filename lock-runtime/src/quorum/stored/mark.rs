@@ -159,7 +159,7 @@ impl Marks {
             cleared: self.cleared,
             ttl: life,
         };
-        let sent = quorum.context.runtime.now();
+        let sent = quorum.context.now();
         let request =
             NodeCommand::with_late_timeout(&self.owner, action, quorum.deadline(), Some(self.ttl));
         inbox.send(&quorum.nodes, &request, |_, _| true);
@@ -172,7 +172,7 @@ impl Marks {
             // soon, and the withdrawal must be written before that.
             let may_wait = || {
                 quorum.is_available(&self.key)
-                    && quorum.context.runtime.since(sent) < self.ttl
+                    && quorum.context.since(sent) < self.ttl
                     && check_lease().is_ok()
             };
             let late = quorum.wait_for_late_responses(inbox, &self.owner.key, can_vote, may_wait);

@@ -238,7 +238,7 @@ impl Grant {
 
     /// Marks the run as successful, so that the release stores its last-run record.
     pub(crate) fn succeed(&mut self, schedule: Schedule) {
-        let run = self.quorum.context.runtime.since(self.sent);
+        let run = self.quorum.context.since(self.sent);
         let cleared = match self.found {
             Found::Job { cleared, .. } => cleared,
             _ => 0,
@@ -282,20 +282,14 @@ impl Record {
 
 impl Quorum {
     /// Clears the last run on a majority of the nodes. Fails with `Busy` while the job holds its lock.
-    pub(crate) async fn clear_record(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-    ) -> Result<(), LockError> {
+    pub(crate) async fn clear_record(self: &Arc<Self>, key: &LockKey) -> Result<(), LockError> {
         let job = Job {
             tick: 0,
             validity: RecordValidity::Never,
             is_timestamp: false,
             retention: Duration::ZERO,
         };
-        let mut grant = self
-            .acquire_to_clear(key, max_ttl, Lookup::Job(job))
-            .await?;
+        let mut grant = self.acquire_to_clear(key, Lookup::Job(job)).await?;
         grant.clear();
         let cleared = grant.release().confirmed().await;
         cleared.map_err(|unconfirmed| {

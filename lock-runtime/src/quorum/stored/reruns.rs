@@ -61,10 +61,9 @@ impl Quorum {
     pub(crate) async fn change_reruns(
         self: &Arc<Self>,
         key: &LockKey,
-        max_ttl: Duration,
         change: impl FnOnce(&mut Reruns),
     ) -> Result<Reruns, LockError> {
-        let grant = self.lock_reruns(key, max_ttl).await?;
+        let grant = self.lock_reruns(key).await?;
         let mut reruns = self.reruns(key).await?;
         change(&mut reruns);
         if reruns.len() > MAX_REQUESTS {
@@ -93,14 +92,10 @@ impl Quorum {
         Ok(reruns)
     }
 
-    async fn lock_reruns(
-        self: &Arc<Self>,
-        key: &LockKey,
-        max_ttl: Duration,
-    ) -> Result<Grant, LockError> {
+    async fn lock_reruns(self: &Arc<Self>, key: &LockKey) -> Result<Grant, LockError> {
         let request = AcquireRequest {
             has_priority: true,
-            ..AcquireRequest::new(&RERUNS_LOCK.into(), LOCK_TTL.min(max_ttl))
+            ..AcquireRequest::new(&RERUNS_LOCK.into(), LOCK_TTL.min(self.context.max_ttl))
         };
         let mut attempts = 1..MAX_LOCK_ATTEMPTS;
         loop {

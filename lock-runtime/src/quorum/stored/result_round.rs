@@ -77,7 +77,7 @@ impl Quorum {
     ) -> Result<Grant, NotAcquired> {
         let stores = request.lookup == Some(Lookup::Result(ResultLookup::BeforeStoring));
         let (reservation, room) = stores
-            .then(|| self.reserved_memory.reserve(self.context.runtime.now()))
+            .then(|| self.reserved_memory.reserve(self.context.now()))
             .unzip();
         let mut request = request.clone();
         if let Some(room) = room {

@@ -117,9 +117,9 @@ fn manager<const N: usize>() -> ([Arc<SlowNode>; N], LockManager) {
         dynamic.collect(),
         NODE_TIMEOUT,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", TTL, Runtime::of_caller()),
     );
-    let inner = Arc::new(ManagerInner::new(quorum, TTL));
+    let inner = Arc::new(ManagerInner::new(quorum));
     (nodes, LockManager { inner })
 }
 

@@ -63,9 +63,9 @@ fn manager(nodes: &[MemoryNode], delay: fn() -> Duration) -> LockManager {
         nodes,
         TTL / 10,
         Fences::default(),
-        Context::new("", runtime),
+        Context::new("", DEFAULT_MAX_TTL, runtime),
     );
-    let inner = Arc::new(ManagerInner::new(quorum, DEFAULT_MAX_TTL));
+    let inner = Arc::new(ManagerInner::new(quorum));
     LockManager { inner }
 }
 

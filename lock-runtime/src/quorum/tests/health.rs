@@ -61,7 +61,7 @@ fn rated(health: Health) -> ([Arc<Rated>; 3], Arc<Quorum>, Acquires) {
         dynamic.collect(),
         TTL / 2,
         Fences::default(),
-        Context::new("", runtime),
+        Context::new("", crate::config::DEFAULT_MAX_TTL, runtime),
     );
     (nodes, Arc::new(quorum), acquires)
 }

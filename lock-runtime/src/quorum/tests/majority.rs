@@ -54,7 +54,7 @@ fn quorum_of(nodes: [ScriptedNode; 3]) -> Arc<Quorum> {
         nodes.into_iter().collect(),
         TTL,
         Fences::default(),
-        Context::new("", runtime),
+        Context::new("", crate::config::DEFAULT_MAX_TTL, runtime),
     ))
 }
 

@@ -129,7 +129,7 @@ fn three() -> ([Arc<ManualNode>; 3], Arc<Quorum>) {
         dynamic.collect(),
         TTL / 2,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", crate::config::DEFAULT_MAX_TTL, Runtime::of_caller()),
     );
     (nodes, Arc::new(quorum))
 }

@@ -18,7 +18,7 @@ async fn the_record_of_a_job_is_stored_after_an_outage_of_three_ttls() {
         }
     };
     let job = || {
-        let inner = Arc::new(embedded(nodes.clone(), TestMode::InMemory));
+        let inner = embedded(nodes.clone(), TestMode::InMemory).inner;
         LockManager { inner }.lock("job").ttl(TTL).tick(1)
     };
 

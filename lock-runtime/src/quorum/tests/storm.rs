@@ -87,7 +87,7 @@ fn client(nodes: &[Arc<MemoryNode>], silent: Option<usize>) -> Arc<Quorum> {
             .collect(),
         NODE_TIMEOUT,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", crate::config::DEFAULT_MAX_TTL, Runtime::of_caller()),
     ))
 }
 

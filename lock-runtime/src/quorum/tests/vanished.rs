@@ -50,10 +50,10 @@ fn manager(delay: Duration) -> LockManager {
         vec![Arc::new(node)],
         timeout,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", TTL, Runtime::of_caller()),
     );
     LockManager {
-        inner: Arc::new(ManagerInner::new(quorum, TTL)),
+        inner: Arc::new(ManagerInner::new(quorum)),
     }
 }
 

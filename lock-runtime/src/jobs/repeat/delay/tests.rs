@@ -63,11 +63,11 @@ const SERVICE: Service = Service {
 impl Service {
     fn manager(self, node: &MemoryNode, clock: WallClock) -> LockManager {
         let nodes = [Arc::new(node.connection()) as Arc<dyn Node>].into();
-        let mut context = Context::new("", Runtime::of_caller());
+        let mut context = Context::new("", DEFAULT_MAX_TTL, Runtime::of_caller());
         context.wall_clock = clock;
         context.test_mode = self.is_for_tests.then_some(TestMode::InMemory);
         let quorum = Quorum::new(nodes, DEFAULT_NODE_TIMEOUT, Fences::default(), context);
-        let inner = Arc::new(ManagerInner::new(quorum, DEFAULT_MAX_TTL));
+        let inner = Arc::new(ManagerInner::new(quorum));
         LockManager { inner }
     }
 

@@ -64,7 +64,7 @@ impl Marks {
         if quorum.context.runtime.was_forked() {
             return;
         }
-        let now = quorum.context.runtime.now();
+        let now = quorum.context.now();
         let (waiting, confirmed) = oneshot::channel();
         let mark = Arc::new(Withdrawal {
             position: (self.key.digest(), self.token),
@@ -174,7 +174,7 @@ async fn retry_withdrawals(quorum: Weak<Quorum>, node: usize, _task: Arc<()>) {
             let Some(quorum) = quorum.upgrade() else {
                 return;
             };
-            let now = quorum.context.runtime.now();
+            let now = quorum.context.now();
             let mut queue = quorum.withdrawals.0[node].locked();
             queue.marks.retain(|_, mark| now < mark.expires);
             if queue.marks.is_empty() {
@@ -210,7 +210,7 @@ mod tests {
             let mark = Withdrawal {
                 position: (0, token),
                 owner: Arc::clone(&owner),
-                expires: quorum.context.runtime.now(),
+                expires: quorum.context.now(),
                 _waiting: oneshot::channel().0,
             };
             Withdrawals::add(&quorum, 0, &Arc::new(mark));

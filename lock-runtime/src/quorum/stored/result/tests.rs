@@ -33,7 +33,7 @@ fn quorum(nodes: &[&Arc<dyn Node>]) -> Arc<Quorum> {
         nodes,
         TTL / 2,
         Fences::default(),
-        Context::new("", Runtime::of_caller()),
+        Context::new("", TTL, Runtime::of_caller()),
     ))
 }
 
@@ -91,7 +91,7 @@ async fn a_clearing_outlives_an_older_result_with_a_longer_life() {
         store(node, result(1, 24 * HOUR)).await;
     }
     let operator = quorum(&[&n1, &n2, &n3, &unavailable(), &unavailable()]);
-    operator.clear_result(&request().key, TTL).await.unwrap();
+    operator.clear_result(&request().key).await.unwrap();
     advance(2 * HOUR).await;
     let caller = quorum(&[&n1, &n2, &unavailable(), &n4, &n5]);
     caller

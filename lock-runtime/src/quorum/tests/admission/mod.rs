@@ -55,9 +55,9 @@ impl World {
             nodes.collect(),
             NODE_TIMEOUT,
             Fences::default(),
-            Context::new("", runtime),
+            Context::new("", TTL, runtime),
         );
-        let inner = Arc::new(ManagerInner::new(quorum, TTL));
+        let inner = Arc::new(ManagerInner::new(quorum));
         let world = Self {
             servers,
             locks: LockManager { inner },
