@@ -8,6 +8,7 @@ mod carts;
 mod cut_off;
 mod dropped_manager;
 mod error_sources;
+mod finish;
 mod handlers;
 mod http_responses;
 mod logger;

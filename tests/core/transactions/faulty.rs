@@ -5,13 +5,13 @@ use sqlx::PgPool;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicIsize, Ordering};
 
-pub(super) struct Faulty {
-    pub(super) db: PgPool,
+pub(crate) struct Faulty {
+    pub(crate) db: PgPool,
     /// Each step has two moments. The fault comes when this reaches zero.
-    pub(super) moments: Arc<AtomicIsize>,
+    pub(crate) moments: Arc<AtomicIsize>,
 }
 
-pub(super) struct FaultySession(<PgPool as Database>::Session, Arc<AtomicIsize>);
+pub(crate) struct FaultySession(<PgPool as Database>::Session, Arc<AtomicIsize>);
 
 async fn step<T>(
     moments: &AtomicIsize,

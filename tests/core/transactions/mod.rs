@@ -1,22 +1,15 @@
 //! `database` and `transaction`: the database has the last word, even if the lock excludes nothing.
 
 mod advice;
-mod cards;
 mod client_check;
-mod client_key;
 mod durability;
 mod early_end;
 mod exposure;
 mod failed_commit;
-mod faulty;
-mod idempotency_key;
-mod no_redis;
-mod once_per;
+pub(crate) mod faulty;
 mod optional;
 mod outage;
-mod outlines;
 mod records;
-mod replay;
 mod rule;
 mod runtime_end;
 mod scripted;
@@ -27,7 +20,7 @@ mod ticks;
 mod unusable;
 mod without_tokio;
 
-use support::*;
+pub(crate) use support::*;
 
 /// Fails each write to `lock_claims_v1` that meets the condition, as if its row stayed locked.
 fn find_rows_locked(postgres: &Postgres, condition: &str) {

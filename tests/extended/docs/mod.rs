@@ -4,4 +4,4 @@ mod jobs;
 mod payments;
 mod real_servers;
 mod slow_api;
-mod transactions;
+pub(crate) mod transactions;

@@ -3,7 +3,7 @@
 mod abandoned;
 mod copied;
 mod custom_driver;
-mod drivers;
+pub(crate) mod drivers;
 mod enclosing;
 mod errors;
 mod first_calls;

@@ -1,7 +1,7 @@
 //! A build whose keys are not recorded yet gets its first calls while a migration has locked `lock_claims_v1`.
 
-use super::edited_keys::top_up;
 use super::once_per::{balance, query};
+use super::outlines::top_up;
 use super::{Connection, Driver, start};
 use crate::{DEADLINE, Fleet, eventually};
 use futures_util::future::{BoxFuture, try_join_all};

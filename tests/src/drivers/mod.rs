@@ -4,17 +4,15 @@
 //! Each test starts its own server. Each call has its own in-memory manager, so only the claims table provides mutual
 //! exclusion.
 
-mod edited_keys;
 pub mod errors;
 pub mod failover;
 pub mod first_calls;
 pub mod locked_table;
 pub mod once_per;
+pub mod outlines;
 pub mod replay;
 pub mod rule;
-mod safe_defaults;
 pub mod standby;
-mod startup;
 pub mod tenants;
 
 use crate::Postgres;
@@ -60,7 +58,9 @@ macro_rules! driver_tests {
                 rule::a_nested_transaction_is_a_savepoint
                 rule::a_commit_waits_for_the_standby
                 rule::abandoned_commits_do_not_use_up_the_connections_of_the_server
-                once_per::a_payment_survives_retries_declines_and_edits
+                once_per::a_payment_survives_retries_and_edits
+                once_per::a_decline_is_rolled_back_and_stored
+                outlines::an_edited_key_and_a_new_prefix_are_refused
                 once_per::a_borrowing_payment_can_be_dropped_at_each_poll
                 replay::recorded_calls_replay_in_a_new_database
                 standby::a_disconnect_does_not_turn_a_slow_standby_into_an_outage

@@ -107,7 +107,7 @@ impl<D: Driver> Bank<D> {
 }
 
 /// Runs a statement in a transaction of its own, and returns its first column.
-pub(super) async fn query(db: &impl Database, sql: &'static str) -> String {
+pub async fn query(db: &impl Database, sql: &'static str) -> String {
     let mut session = db.connect().await.expect("it connects");
     session.begin("BEGIN").await.expect("it begins");
     let value = session.query(sql, &[]).await.expect(sql);
@@ -115,11 +115,13 @@ pub(super) async fn query(db: &impl Database, sql: &'static str) -> String {
     String::from_utf8(value.unwrap_or_default()).expect("it is text")
 }
 
-pub(super) async fn dialect(db: &impl Database) -> Dialect {
+/// Returns the kind of the database.
+pub async fn dialect(db: &impl Database) -> Dialect {
     db.connect().await.expect("it connects").dialect()
 }
 
-pub(super) async fn balance(db: &impl Database) -> String {
+/// Reads the table of [`create_account`].
+pub async fn balance(db: &impl Database) -> String {
     let read = match dialect(db).await {
         Dialect::Sqlite => "SELECT CAST(cents AS BLOB) FROM account",
         _ => "SELECT convert_to(cents::text, 'UTF8') FROM account",
@@ -136,7 +138,7 @@ fn assert_conflict(result: &Debit) {
     assert_matches!(result, Err(LockError::Conflict { .. }));
 }
 
-async fn check_edits<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
+async fn pay_across_edits<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     let pay = |key, cents| debit::<D>(db.clone(), 7, id(key), cents);
     let tip = |key, cents, tip| with_tip::<D>(Instant::now(), 7, id(key), cents, db.clone(), tip);
 
@@ -153,7 +155,7 @@ async fn check_edits<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     Ok(())
 }
 
-async fn check_declines<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
+async fn decline<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     let pay = |key, cents| debit::<D>(db.clone(), 7, id(key), cents);
 
     let declined = pay("c", 80).await?;
@@ -175,7 +177,7 @@ async fn check_declines<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     Ok(())
 }
 
-async fn check_requests<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
+async fn change_requests<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     let old = |customer| order::<D>(db.clone(), customer, 1, Order { cents: 1 });
     let next = |coupon| order::<D>(db.clone(), 7, 1, NextOrder { coupon, cents: 1 });
 
@@ -186,37 +188,62 @@ async fn check_requests<D: Driver>(db: &Arc<D::Pool>) -> Result<(), LockError> {
     Ok(())
 }
 
-/// Runs all cases with Redis and without it, on a database that has only `lock_claims_v1`.
-pub async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
-    query(
-        db,
-        "CREATE TABLE account (cents bigint CHECK (cents > -500))",
-    )
-    .await;
-    query(db, "INSERT INTO account VALUES (0)").await;
-    for locks in [LockManager::in_memory(), LockManager::unavailable()] {
-        query(db, "UPDATE account SET cents = 100").await;
-        query(db, "DELETE FROM lock_claims_v1").await;
-        let cases = Box::pin(async {
-            check_edits::<D>(db).await?;
-            check_declines::<D>(db).await?;
-            // These need Redis.
-            LockManager::in_memory()
-                .scope(check_requests::<D>(db))
-                .await
-        });
-        locks.scope(cases).await.expect("no call fails");
-    }
-    Box::pin(super::safe_defaults::check_all::<D>(db)).await;
-    Box::pin(super::edited_keys::check_all::<D>(db)).await;
-    Box::pin(super::startup::check_all::<D>(db)).await;
+/// Creates the table `account` with 100 cents.
+pub async fn create_account(db: &impl Database) {
+    let create = "CREATE TABLE account (cents bigint CHECK (cents > -500))";
+    query(db, create).await;
+    query(db, "INSERT INTO account VALUES (100)").await;
 }
 
-/// Runs the cases of `once_per` on PostgreSQL.
-pub async fn a_payment_survives_retries_declines_and_edits<D: Driver>() {
+/// Runs a case on a new PostgreSQL server that has an [account](create_account).
+pub async fn on_postgres<D: Driver>(case: impl AsyncFnOnce(&Arc<D::Pool>)) {
     let (postgres, db) = super::start::<D>(1).await;
-    check_all::<D>(&db).await;
+    create_account(&db).await;
+    case(&db).await;
     super::assert_no_warning(&postgres);
+}
+
+/// Runs a case with Redis and without it, each time with a balance that `reset` sets, and without records.
+async fn with_and_without_redis(
+    db: &impl Database,
+    reset: &'static str,
+    case: impl AsyncFn() -> Result<(), LockError>,
+) {
+    for locks in [LockManager::in_memory(), LockManager::unavailable()] {
+        query(db, reset).await;
+        query(db, "DELETE FROM lock_claims_v1").await;
+        locks.scope(Box::pin(case())).await.expect("no call fails");
+    }
+}
+
+/// Retries a payment, also across harmless edits of its function.
+pub async fn check_edits<D: Driver>(db: &Arc<D::Pool>) {
+    let reset = "UPDATE account SET cents = 100";
+    with_and_without_redis(db, reset, async || pay_across_edits::<D>(db).await).await;
+}
+
+/// Declines payments after their writes, and after a failed statement.
+pub async fn check_declines<D: Driver>(db: &Arc<D::Pool>) {
+    let reset = "UPDATE account SET cents = 60";
+    with_and_without_redis(db, reset, async || decline::<D>(db).await).await;
+}
+
+/// Retries a payment with other requests.
+pub async fn check_requests<D: Driver>(db: &Arc<D::Pool>) {
+    query(db, "UPDATE account SET cents = 1060").await;
+    let case = Box::pin(change_requests::<D>(db));
+    let locks = LockManager::in_memory();
+    locks.scope(case).await.expect("no call fails");
+}
+
+/// Runs [`check_edits`] on PostgreSQL.
+pub async fn a_payment_survives_retries_and_edits<D: Driver>() {
+    on_postgres::<D>(check_edits::<D>).await;
+}
+
+/// Runs [`check_declines`] on PostgreSQL.
+pub async fn a_decline_is_rolled_back_and_stored<D: Driver>() {
+    on_postgres::<D>(check_declines::<D>).await;
 }
 
 struct Till<'a, D: Driver> {

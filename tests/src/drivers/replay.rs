@@ -1,8 +1,7 @@
 //! `assert_replays` records a payment, a result without `transaction` and a job, and finds them again.
 
-use super::edited_keys::{fees, top_up};
 use super::once_per::{balance, query};
-use super::startup::card;
+use super::outlines::{card, fees, top_up};
 use super::{Driver, start};
 use futures_util::FutureExt;
 use lock_runtime::transaction::assert_replays;

@@ -1,6 +1,6 @@
 //! A process opens a pool for one tenant after the other, and never calls `create_table`.
 
-use super::edited_keys::top_up;
+use super::outlines::top_up;
 use super::{Driver, start};
 use crate::{DEADLINE, Fleet, eventually};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! What the services for axum, actix and tonic must all do.
 
 use super::EACH;
-use crate::payments::provider::LIMIT;
-use crate::payments::service::Backend;
+use crate::point_of_no_return::provider::LIMIT;
+use crate::point_of_no_return::service::Backend;
 use futures_util::future::join_all;
 use lock_tests::DEADLINE;
 use lock_tests::http::send_half_a_request;

@@ -1,7 +1,7 @@
 //! The job finishes payments whose clients never retry. A person resolves those that it cannot.
 
-use crate::payments::provider::{http, id};
-use crate::payments::service::Backend;
+use crate::point_of_no_return::provider::{http, id};
+use crate::point_of_no_return::service::Backend;
 use lock_tests::http::ask;
 use lock_tests::port::ReservedPort;
 use lock_tests::{DEADLINE, eventually};

@@ -8,9 +8,9 @@ mod tonic_client;
 mod upgrade;
 mod with_provider;
 
-use crate::payments::SECOND;
-use crate::payments::provider::{http, id};
-use crate::payments::service::{Backend, Service};
+use crate::point_of_no_return::SECOND;
+use crate::point_of_no_return::provider::{http, id};
+use crate::point_of_no_return::service::{Backend, Service};
 use futures_util::future::join_all;
 use lock_tests::processes::{example, stops};
 use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually, eventually_async};
@@ -302,7 +302,7 @@ macro_rules! tests_of {
 
             #[tokio::test]
             async fn a_rollout_under_load_gives_no_503() {
-                crate::payments::rush::rollout(stringify!($framework)).await;
+                crate::point_of_no_return::rush::rollout(stringify!($framework)).await;
             }
 
             #[tokio::test]

@@ -1,6 +1,6 @@
 //! The idempotency key that `docs/recipes/card-payments.md` derives from an order.
 
-use crate::payments::service::Backend;
+use crate::point_of_no_return::service::Backend;
 
 const PAGE: &str = include_str!("../../../../docs/recipes/card-payments.md");
 

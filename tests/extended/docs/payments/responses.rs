@@ -1,8 +1,8 @@
 //! Which responses of the provider close a payment.
 
 use super::{assert_charged_but_not_booked, assert_retries};
-use crate::payments::provider::{http, id};
-use crate::payments::service::Backend;
+use crate::point_of_no_return::provider::{http, id};
+use crate::point_of_no_return::service::Backend;
 use lock_tests::{DEADLINE, eventually_async};
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! The card recipe finishes the payments that its earlier versions have left in users' tables and in Redis.
 
 use super::{assert_charged_but_not_booked, assert_retries};
-use crate::payments::provider::id;
-use crate::payments::service::Backend;
+use crate::point_of_no_return::provider::id;
+use crate::point_of_no_return::service::Backend;
 use lock_tests::{DEADLINE, eventually};
 
 const EARLIER_TABLES: &str = "CREATE TABLE bookings (id text PRIMARY KEY, customer bigint NOT NULL, cents bigint NOT NULL, outcome text NOT NULL)";
@@ -89,7 +89,7 @@ async fn a_mark_in_redis_is_never_given_up() {
         .await
         .lock(format!("pay:{}", id("3:a")));
     let marks = lock
-        .remember(crate::payments::HOUR)
+        .remember(crate::point_of_no_return::HOUR)
         .run(|lease| async move {
             lease.point_of_no_return().await.unwrap();
             Err::<(), ()>(())
@@ -113,7 +113,7 @@ async fn a_mark_in_redis_is_never_given_up() {
 
 mod together {
     use super::*;
-    use crate::payments::service::Service;
+    use crate::point_of_no_return::service::Service;
 
     #[tokio::test]
     async fn the_recipe_of_the_last_release_and_this_one_finish_the_payments_of_each_other() {

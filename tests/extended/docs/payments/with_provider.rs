@@ -1,8 +1,8 @@
 //! `examples/card-payments/README.md` starts the services with this stand-in.
 
 use super::EACH;
-use crate::payments::provider::id;
-use crate::payments::service::Backend;
+use crate::point_of_no_return::provider::id;
+use crate::point_of_no_return::service::Backend;
 use lock_tests::processes::{Peer, example};
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! One call of the payment, the webhook and the transfer. Tests and `service.rs` must make the same calls.
 
-pub(super) mod pay {
+pub(crate) mod pay {
     include!("debit.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
@@ -20,7 +20,7 @@ pub(super) mod pay {
     }
 }
 
-pub(super) mod webhook {
+pub(crate) mod webhook {
     include!("webhook.rs");
 
     pub(crate) async fn call(db: sqlx::PgPool) -> anyhow::Result<()> {
@@ -42,7 +42,7 @@ pub(super) mod webhook {
     }
 }
 
-pub(super) mod transfer {
+pub(crate) mod transfer {
     use lock_runtime::{IdempotencyKey, LockError, distributed_lock};
     use sqlx::{PgPool, query};
 

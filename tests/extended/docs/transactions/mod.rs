@@ -1,7 +1,7 @@
 //! The recipes with a database, as the README, the guide and `docs/recipes` print them.
 
 mod bookings;
-mod calls;
+pub(crate) mod calls;
 mod carts;
 mod drivers;
 mod erasure;
@@ -9,7 +9,6 @@ mod extension;
 mod handler;
 mod long_form;
 mod lookup;
-mod once;
 mod refusal;
 mod relay;
 mod restore;
@@ -50,7 +49,7 @@ async fn account_with_100_cents() -> (Postgres, PgPool) {
 }
 
 /// Starts `service.rs`.
-fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
+pub(crate) fn replica(fleet: &Fleet, postgres: &Postgres, arguments: &[&str]) -> Peer {
     start_program("recipes_service", fleet, postgres, arguments)
 }
 

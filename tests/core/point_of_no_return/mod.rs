@@ -1,6 +1,10 @@
 //! `point_of_no_return`: a card is charged at most once.
 
-use super::{HOUR, TTL};
+mod database;
+mod earlier_marker;
+mod lost_locks;
+
+use crate::remember::{HOUR, TTL};
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, Mode, eventually, eventually_async, logs};
 use std::assert_matches;

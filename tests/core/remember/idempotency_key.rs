@@ -1,6 +1,6 @@
 //! `idempotency_key` is another spelling of the first key, so a rollout can switch between the two.
 
-use super::support::*;
+use crate::transactions::*;
 use lock_runtime::{LockRequest, distributed_lock};
 use lock_tests::{Fleet, Mode, logs};
 use sqlx::SqlitePool;

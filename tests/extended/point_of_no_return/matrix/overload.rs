@@ -1,6 +1,6 @@
 //! Five times more payments than the pool can serve. `scripts/bench --recipes` shows the throughput.
 
-use crate::payments::service::Backend;
+use crate::point_of_no_return::service::Backend;
 use futures_util::future::join_all;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};

@@ -1,7 +1,7 @@
-//! The payment, the webhook and the transfer each commit once, whatever interrupts them.
+//! The README's payment, the webhook and the transfer each commit once, whatever interrupts them, including a crash.
 
-use super::calls::{pay, transfer, webhook};
-use super::replica;
+use crate::docs::transactions::calls::{pay, transfer, webhook};
+use crate::docs::transactions::replica;
 use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_tests::{DEADLINE, Fleet, eventually_async};

@@ -1,27 +1,33 @@
-//! `once_per`: its stored format, its defaults, and its declines.
+//! `once_per`, the README's payment: its stored format, its defaults, and its declines.
 
 mod advice;
 mod amounts;
 mod borrows;
 mod carts;
+mod client_key;
+mod each_database;
 mod large;
 mod lock_key;
+mod no_redis;
 mod ordinary;
+mod outlines;
 mod renamed;
+mod replay;
 mod results;
 mod shapes;
 mod without_redis;
 mod writes;
 
-use super::*;
+use crate::transactions::*;
 use futures_util::future::BoxFuture;
 use lock_runtime::distributed_lock;
-use lock_tests::drivers::Driver;
+use lock_tests::drivers::{Driver, once_per};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sqlx::{AnyPool, SqliteConnection, SqlitePool};
 use std::assert_matches;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The keys and the idempotency records in the table.
 async fn records(db: &SqlitePool) -> Vec<(String, String)> {
@@ -57,9 +63,22 @@ impl Driver for Sqlite {
     }
 }
 
+type Db = Sqlite;
+
+async fn with_database(case: impl AsyncFnOnce(&Arc<SqlitePool>)) {
+    let db = Arc::new(sqlite().await);
+    once_per::create_account(&db).await;
+    case(&db).await;
+}
+
 #[tokio::test]
-async fn a_payment_in_sqlite_survives_retries_declines_and_edits() {
-    lock_tests::drivers::once_per::check_all::<Sqlite>(&sqlite().await.into()).await;
+async fn a_payment_in_sqlite_survives_retries_and_edits() {
+    with_database(once_per::check_edits::<Sqlite>).await;
+}
+
+#[tokio::test]
+async fn a_decline_in_sqlite_is_rolled_back_and_stored() {
+    with_database(once_per::check_declines::<Sqlite>).await;
 }
 
 #[tokio::test]
@@ -92,7 +111,7 @@ async fn a_borrowing_payment_in_sqlite_can_be_dropped_at_each_poll() {
     };
     let (db, other) = (pool(), pool());
     create_table(&db).await.unwrap();
-    lock_tests::drivers::once_per::check_drops::<Sqlite>(&db, &other).await;
+    once_per::check_drops::<Sqlite>(&db, &other).await;
 }
 
 /// Deployed services compare these with their stored results, so no release may change them.

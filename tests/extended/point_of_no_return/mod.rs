@@ -1,14 +1,11 @@
-//! The payment services as real processes, and payments under memory pressure.
+//! The card payments of `examples/card-payments`, as real processes.
 
-mod example;
 mod matrix;
-mod pressure;
 pub(crate) mod provider;
 pub(crate) mod rush;
 pub(crate) mod service;
 
 use std::time::Duration;
 
-const TTL: Duration = Duration::from_secs(30);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const HOUR: Duration = Duration::from_hours(1);

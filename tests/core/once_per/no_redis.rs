@@ -1,6 +1,6 @@
 //! The node `none`. Each manager stands for a replica, and the replicas share only their database.
 
-use super::*;
+use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_runtime::{ConfigError, LockRequest, distributed_lock};
 use lock_tests::{DEADLINE, eventually, logs};

@@ -1,6 +1,6 @@
 //! When the outlines of the result keys are compared with the table, and what a failure of that comparison does.
 
-use super::*;
+use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_runtime::distributed_lock;
 use lock_tests::{DEADLINE, Fleet, eventually, logs};

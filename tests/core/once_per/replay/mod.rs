@@ -4,7 +4,7 @@ mod edits;
 mod file;
 mod setup;
 
-use super::*;
+use crate::transactions::*;
 use lock_runtime::distributed_lock;
 use lock_runtime::transaction::assert_replays;
 use lock_tests::drivers::replay::panic_of;

@@ -1,6 +1,6 @@
 //! A body with `on_cancel = finish` reaches its end under its lock, whatever its caller does.
 
-use super::{HOUR, SECOND, TTL};
+use crate::remember::{HOUR, SECOND, TTL};
 use lock_runtime::{LockError, LockManager, assert_held, distributed_lock};
 use lock_tests::logs;
 use std::io;

@@ -1,42 +1,14 @@
 //! `create_table` refuses a program whose key or prefix was edited. Each case plants the rows of an earlier build.
 
-use super::Driver;
-use super::edited_keys::{FEES, LATER, TOP_UP, fees, plant, top_up};
-use super::once_per::query;
-use crate::{RedisServer, patient_builder};
+use super::{Db, Pool, with_database};
 use lock_runtime::transaction::create_table;
-use lock_runtime::{LockError, LockManager, distributed_lock};
+use lock_runtime::{LockError, LockManager};
+use lock_tests::drivers::once_per::query;
+use lock_tests::drivers::outlines::*;
+use lock_tests::{RedisServer, patient_builder};
 use std::assert_matches;
-use std::sync::Arc;
 
-const CARD: &str = concat!(module_path!(), "::card");
-const REFUND: &str = concat!(module_path!(), "::Refund::execute");
-const TRIAL: &str = concat!(module_path!(), "::Trial::execute");
-const TENANT: &str = concat!(module_path!(), "::for_tenant");
 const OTHER: &str = "lock_tests::former::credit";
-
-#[distributed_lock(idempotency_key = "card:{id}", remember = "1h", request = (), ttl = "30s", database = db)]
-pub(super) async fn card<D: Driver>(db: Arc<D::Pool>, id: u32) -> Result<(), LockError> {
-    Ok(())
-}
-
-struct Refund;
-
-impl Refund {
-    #[distributed_lock(once_per = "given-back:{id}", ttl = "30s", database = db, transaction = _tx)]
-    async fn execute<D: Driver>(db: &Arc<D::Pool>, id: u32) -> Result<(), LockError> {
-        Ok(())
-    }
-}
-
-#[distributed_lock(once_per = "tenant:{id}", ttl = "30s", database = db, transaction = _tx, manager = locks, ignore = [locks])]
-async fn for_tenant<D: Driver>(
-    db: &Arc<D::Pool>,
-    locks: &LockManager,
-    id: u32,
-) -> Result<(), LockError> {
-    Ok(())
-}
 
 /// A row of the earlier build.
 #[derive(Clone, Copy, Debug)]
@@ -76,114 +48,85 @@ const PAID_UNDER_B: &[Row] = &[
 ];
 
 /// The rows that a program with the prefix `a:` finds, and a part of its refusal.
-struct Case {
-    name: &'static str,
-    rows: &'static [Row],
-    refusal: Option<&'static str>,
+type Case<'a> = (&'a [Row], Option<&'a str>);
+
+fn refused<'a>(rows: &'a [Row], part: &'a str) -> Case<'a> {
+    (rows, Some(part))
 }
 
-const fn refused(name: &'static str, rows: &'static [Row], part: &'static str) -> Case {
-    let refusal = Some(part);
-    Case {
-        name,
-        rows,
-        refusal,
-    }
+fn starts(rows: &[Row]) -> Case<'_> {
+    (rows, None)
 }
 
-const fn starts(name: &'static str, rows: &'static [Row]) -> Case {
-    let refusal = None;
-    Case {
-        name,
-        rows,
-        refusal,
-    }
-}
-
-const EDITS: &[Case] = &[
-    refused(
-        "an edited key",
+cases! {
+    check:
+    an_edited_key => refused(
         &[Function("a:", TOP_UP, "old:*", LIVE), OLD],
         LOST,
     ),
-    refused(
-        "an edited key without `transaction`",
+    an_edited_key_without_transaction => refused(
         &[Function("a:", CARD, "old:*", LIVE), OLD],
         LOST,
     ),
-    refused(
-        "a function renamed with its key",
+    a_function_renamed_with_its_key => refused(
         &[Function("a:", OTHER, "old:*", LIVE), OLD],
         LOST,
     ),
-    refused(
-        "a `name` replaced with its key",
+    a_name_replaced_with_its_key => refused(
         &[Function("a:", "pay out", "old:*", LIVE), OLD],
         LOST,
     ),
-    refused(
-        "an edit after format 7",
+    an_edit_after_format_7 => refused(
         &[Function("a:", TOP_UP, "old:*", FORMAT_7), OLD],
         LOST,
     ),
-    refused(
-        "an edit after format 8",
+    an_edit_after_format_8 => refused(
         &[Function("a:", CARD, "old:*", FORMAT_8), OLD],
         LOST,
     ),
-    refused(
-        "a function that returns with another key",
+    a_function_that_returns_with_another_key => refused(
         &[Function("a:", TOP_UP, "old:*", REMOVED), OLD],
         LOST,
     ),
-    refused(
-        "a method that returns with another key",
+    a_method_that_returns_with_another_key => refused(
         &[Function("a:", REFUND, "old:*", REMOVED), OLD],
         LOST,
     ),
-    starts(
-        "another type's removed method",
+    another_types_removed_method => starts(
         &[Function("a:", TRIAL, "old:*", REMOVED), OLD],
     ),
-    starts(
-        "a lost key without records",
+    a_lost_key_without_records => starts(
         &[Function("a:", OTHER, "old:*", LIVE)],
     ),
-    starts(
-        "a function that an earlier deploy has removed",
+    a_function_that_an_earlier_deploy_has_removed => starts(
         &[Function("a:", OTHER, "old:*", REMOVED), OLD],
     ),
-    starts(
-        "a function that only format 7 knows",
+    a_function_that_only_format_7_knows => starts(
         &[Function("a:", OTHER, "old:*", FORMAT_7), OLD],
     ),
-    starts(
-        "a function of the package's binary",
+    a_function_of_the_packages_binary => starts(
         &[Function("a:", OTHER, "old:*", IN_BINARY), OLD],
     ),
-    starts(
-        "another service",
+    another_service => starts(
         &[Function("a:", "billing::credit", "old:*", FOREIGN), OLD],
     ),
-    starts(
-        "a key that has records but no row",
+    a_key_that_has_records_but_no_row => starts(
         &[
             Function("a:", TOP_UP, "old:*", FORMAT_7),
             OLD,
             Record("a:top-up:1:v1"),
         ],
     ),
-    starts("records without any function", &[OLD]),
-];
+    records_without_any_function => starts(&[OLD]),
+}
 
-const PREFIXES: &[Case] = &[
-    refused(
-        "a changed prefix",
+cases! {
+    check:
+    a_changed_prefix => refused(
         PAID_UNDER_B,
         "under the prefix `b:`, and none under `a:`",
     ),
-    refused(
-        "a changed prefix after format 8",
+    a_changed_prefix_after_format_8 => refused(
         &[
             Prefix("b:"),
             Function("b:", CARD, "card:*", FORMAT_8),
@@ -191,13 +134,11 @@ const PREFIXES: &[Case] = &[
         ],
         "restore the old prefix",
     ),
-    refused(
-        "a first prefix after format 7",
+    a_first_prefix_after_format_7 => refused(
         &[Function("", CARD, "card:*", FORMAT_7), Record("card:1")],
         "remove the prefix",
     ),
-    refused(
-        "a change to the prefix of a function with `manager`",
+    a_change_to_the_prefix_of_a_function_with_manager => refused(
         &[
             Prefix(""),
             Function("", CARD, "card:*", LIVE),
@@ -208,12 +149,10 @@ const PREFIXES: &[Case] = &[
         ],
         "remove the prefix",
     ),
-    starts(
-        "another prefix without records",
+    another_prefix_without_records => starts(
         &[Prefix("b:"), Function("b:", CARD, "card:*", LIVE)],
     ),
-    starts(
-        "two prefixes with records",
+    two_prefixes_with_records => starts(
         &[
             Prefix("b:"),
             Function("b:", CARD, "card:*", LIVE),
@@ -221,8 +160,7 @@ const PREFIXES: &[Case] = &[
             Record("a:card:1"),
         ],
     ),
-    starts(
-        "a second prefix that format 7 knows",
+    a_second_prefix_that_format_7_knows => starts(
         &[
             Prefix("b:"),
             Function("b:", CARD, "card:*", LIVE),
@@ -230,35 +168,37 @@ const PREFIXES: &[Case] = &[
             Function("a:", CARD, "card:*", FORMAT_7),
         ],
     ),
-    starts(
-        "another service's prefix",
+    another_services_prefix => starts(
         &[
             Prefix("b:"),
             Function("b:", "billing::credit", "card:*", FOREIGN),
             Record("b:card:1"),
         ],
     ),
-    starts("the records of a test", &[Record("card:1")]),
-    starts(
-        "the rows of a test in format 8",
+    the_records_of_a_test => starts(&[Record("card:1")]),
+    the_rows_of_a_test_in_format_8 => starts(
         &[Function("", CARD, "card:*", FORMAT_8), Record("card:1")],
     ),
-    starts(
-        "a prefix that only a function with `manager` has used",
+    a_prefix_that_only_a_function_with_manager_has_used => starts(
         &[
             Prefix("b:"),
             Function("b:", TENANT, "tenant:*", LIVE),
             Record("b:tenant:1"),
         ],
     ),
-];
+}
 
-struct Site<'a, D: Driver> {
-    db: &'a Arc<D::Pool>,
+struct Site<'a> {
+    db: &'a Pool,
     redis: RedisServer,
 }
 
-impl<D: Driver> Site<'_, D> {
+impl<'a> Site<'a> {
+    fn new(db: &'a Pool) -> Self {
+        let redis = RedisServer::start();
+        Self { db, redis }
+    }
+
     fn manager(&self, prefix: &str, accepted: &str) -> LockManager {
         let builder = patient_builder().node(self.redis.url()).prefix(prefix);
         builder.accept(accepted).build().expect("it is valid")
@@ -294,30 +234,28 @@ impl<D: Driver> Site<'_, D> {
         let sql = format!("SELECT owner FROM lock_claims_v1 WHERE {condition} LIMIT 1");
         !query(self.db, sql.leak()).await.is_empty()
     }
+}
 
-    async fn check_cases(&self) {
-        for Case {
-            name,
-            rows,
-            refusal,
-        } in EDITS.iter().chain(PREFIXES)
-        {
-            self.reset(rows).await;
-            match (self.start("a:", "").await, refusal) {
-                (Ok(()), None) => {}
-                (Err(error), Some(part)) => assert!(error.contains(part), "{name}: {error}"),
-                (other, _) => panic!("{name}: {other:?}"),
-            }
-            let has_written = self.has(&format!("expires_ms <> {LATER}")).await;
-            assert_eq!(has_written, refusal.is_none(), "{name}");
-        }
+async fn check(db: &Pool, (rows, refusal): Case<'_>) {
+    let site = Site::new(db);
+    site.reset(rows).await;
+    match (site.start("a:", "").await, refusal) {
+        (Ok(()), None) => {}
+        (Err(error), Some(part)) => assert!(error.contains(part), "{error}"),
+        (other, _) => panic!("{other:?}"),
     }
+    let has_written = site.has(&format!("expires_ms <> {LATER}")).await;
+    assert_eq!(has_written, refusal.is_none());
+}
 
-    /// The build with `top-up:*:v1` and `job:fees` returns after one with other keys.
-    async fn check_rollbacks(&self) {
-        self.reset(&[]).await;
-        self.start("r:", "").await.expect("the first build starts");
-        self.add(&[
+/// The build with `top-up:*:v1` and `job:fees` returns after one with other keys.
+#[tokio::test]
+async fn a_rollback_refuses_only_the_edited_functions() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(&[]).await;
+        site.start("r:", "").await.expect("the first build starts");
+        site.add(&[
             Function("r:", TOP_UP, "top-up:*:v1", FORMAT_8),
             Function("r:", TOP_UP, "top-up:*:v1", REMOVED),
             Function("r:", TOP_UP, "top-up:b*:v1", LIVE),
@@ -330,11 +268,11 @@ impl<D: Driver> Site<'_, D> {
 
         let restart_and_call = async || {
             let calls = Box::pin(async {
-                create_table(self.db).await.expect("it has started before");
-                Refund::execute::<D>(self.db, 1).await.expect("it pays");
-                [top_up::<D>(self.db, 2).await, fees::<D>(self.db).await]
+                create_table(db).await.expect("it has started before");
+                Refund::execute::<Db>(db, 1).await.expect("it pays");
+                [top_up::<Db>(db, 2).await, fees::<Db>(db).await]
             });
-            self.manager("r:", "").scope(calls).await
+            site.manager("r:", "").scope(calls).await
         };
         for _ in 0..2 {
             for result in restart_and_call().await {
@@ -344,99 +282,129 @@ impl<D: Driver> Site<'_, D> {
         }
 
         // These show that the later build has retired the keys. The job's record is not a run's.
-        self.add(&[Record("r:top-up:1:v1"), Record("r:job:fees")])
+        site.add(&[Record("r:top-up:1:v1"), Record("r:job:fees")])
             .await;
         let [payment, job] = restart_and_call().await;
         payment.expect("it pays");
         assert_matches!(job, Err(LockError::Unreadable { .. }));
-    }
+    })
+    .await;
+}
 
-    async fn check_tenant_that_pays_first(&self) {
+#[tokio::test]
+async fn a_tenant_that_pays_first_is_no_changed_prefix() {
+    with_database(async |db| {
+        let site = Site::new(db);
         for prefix in ["t:", ""] {
-            self.reset(&[]).await;
-            let tenant = self.manager(prefix, "");
-            let paid = tenant.scope(Refund::execute::<D>(self.db, 1)).await;
+            site.reset(&[]).await;
+            let tenant = site.manager(prefix, "");
+            let paid = tenant.scope(Refund::execute::<Db>(db, 1)).await;
             paid.expect("it pays");
-            self.start("a:", "").await.expect("no prefix has changed");
+            site.start("a:", "").await.expect("no prefix has changed");
         }
-    }
+    })
+    .await;
+}
 
-    async fn check_second_prefixes(&self) {
-        self.reset(PAID_UNDER_B).await;
+#[tokio::test]
+async fn a_second_prefix_must_be_accepted_unless_it_is_a_tenants() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(PAID_UNDER_B).await;
         // A tenant's manager is not the process's, whether a function names it or runs in its scope.
-        let tenant = self.manager("t:", "");
-        for_tenant::<D>(self.db, &tenant, 1).await.expect("it pays");
+        let tenant = site.manager("t:", "");
+        for_tenant::<Db>(db, &tenant, 1).await.expect("it pays");
         tenant
-            .scope(Refund::execute::<D>(self.db, 1))
+            .scope(Refund::execute::<Db>(db, 1))
             .await
             .expect("it pays");
         LockManager::in_memory()
-            .scope(create_table(self.db))
+            .scope(create_table(db))
             .await
             .expect("a test");
 
-        let error = self.start("a:", "").await.expect_err("the prefix is new");
+        let error = site.start("a:", "").await.expect_err("the prefix is new");
         assert!(error.contains(r#"`.accept("new-prefix")`"#), "{error}");
-        self.start("a:", "new-prefix")
+        site.start("a:", "new-prefix")
             .await
             .expect("it is accepted");
-        self.start("a:", "").await.expect("it is known");
-    }
+        site.start("a:", "").await.expect("it is known");
+    })
+    .await;
+}
 
-    /// Without `create_table`, only the edited function is refused.
-    async fn check_first_calls(&self) {
-        self.reset(&[
+/// Without `create_table`, only the edited function is refused.
+#[tokio::test]
+async fn a_first_call_is_refused_after_an_edit() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(&[
             Function("c:", CARD, "old:*", LIVE),
             Function("c:", TENANT, "old:*", LIVE),
             Record("c:old:1"),
         ])
         .await;
 
-        let locks = self.manager("c:", "");
+        let locks = site.manager("c:", "");
         for _ in 0..2 {
             locks
-                .scope(Refund::execute::<D>(self.db, 1))
+                .scope(Refund::execute::<Db>(db, 1))
                 .await
                 .expect("it pays");
-            let charged = locks.scope(card::<D>(Arc::clone(self.db), 1)).await;
-            for refused in [charged, for_tenant::<D>(self.db, &locks, 1).await] {
+            let charged = locks.scope(card::<Db>(db.clone(), 1)).await;
+            for refused in [charged, for_tenant::<Db>(db, &locks, 1).await] {
                 let error = refused.expect_err("it is edited");
                 assert!(error.to_string().contains(LOST), "{error}");
             }
         }
-    }
+    })
+    .await;
+}
 
-    async fn check_many_rows(&self) {
-        self.reset(&[Function("d:", TOP_UP, "old:*", LIVE), Record("d:old:1")])
+#[tokio::test]
+async fn an_edit_is_found_among_many_rows() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(&[Function("d:", TOP_UP, "old:*", LIVE), Record("d:old:1")])
             .await;
         for number in 0..250 {
             let key = format!("d:lock-runtime:outline:billing+lib f{number} = f{number}:*");
-            plant(self.db, &key, FOREIGN.owner, None).await;
+            plant(db, &key, FOREIGN.owner, None).await;
         }
-        self.start("d:", "")
+        site.start("d:", "")
             .await
             .expect_err("the edit is on the second page");
-    }
+    })
+    .await;
+}
 
-    /// The lost key's only record comes after a page of another key's records.
-    async fn check_records_behind_other_keys(&self) {
-        self.reset(&[
+/// The lost key's only record comes after a page of another key's records.
+#[tokio::test]
+async fn a_record_is_found_behind_other_keys() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(&[
             Function("e:", TOP_UP, "old:*:refund", LIVE),
             Record("e:old:999:refund"),
         ])
         .await;
         for number in 100..300 {
             let key = format!("e:old:{number}:pay");
-            plant(self.db, &key, "ended", Some(LATER)).await;
+            plant(db, &key, "ended", Some(LATER)).await;
         }
 
-        let error = self.start("e:", "").await.expect_err("the key is edited");
+        let error = site.start("e:", "").await.expect_err("the key is edited");
         assert!(error.contains("has lost the key `old:*:refund`"), "{error}");
-    }
+    })
+    .await;
+}
 
-    /// The only live record comes after a page of expired ones.
-    async fn check_expired_records(&self) {
-        self.reset(&[
+/// The only live record comes after a page of expired ones.
+#[tokio::test]
+async fn a_record_is_found_behind_expired_ones() {
+    with_database(async |db| {
+        let site = Site::new(db);
+        site.reset(&[
             Prefix("b:"),
             Function("b:", CARD, "old:*", REMOVED),
             Record("b:old:1"),
@@ -444,23 +412,10 @@ impl<D: Driver> Site<'_, D> {
         ])
         .await;
         for number in 100..350 {
-            plant(self.db, &format!("b:card:{number}"), "ended", Some(1)).await;
+            plant(db, &format!("b:card:{number}"), "ended", Some(1)).await;
         }
-        self.start("b:", "").await.expect("the key is deployed");
-        self.start("a:", "").await.expect_err("the prefix is new");
-    }
-}
-
-/// Empties the table.
-pub(super) async fn check_all<D: Driver>(db: &Arc<D::Pool>) {
-    let redis = RedisServer::start();
-    let site = Site::<D> { db, redis };
-    site.check_cases().await;
-    site.check_rollbacks().await;
-    site.check_tenant_that_pays_first().await;
-    site.check_second_prefixes().await;
-    site.check_first_calls().await;
-    site.check_many_rows().await;
-    site.check_records_behind_other_keys().await;
-    site.check_expired_records().await;
+        site.start("b:", "").await.expect("the key is deployed");
+        site.start("a:", "").await.expect_err("the prefix is new");
+    })
+    .await;
 }

@@ -5,8 +5,8 @@ mod earlier_markers;
 mod late;
 mod with_transactions;
 
-use super::faulty::Faulty;
-use super::*;
+use crate::transactions::faulty::Faulty;
+use crate::transactions::*;
 use futures_util::future::join_all;
 use lock_runtime::transaction::{SharedDatabase, unprepared};
 use lock_runtime::{Lease, LockRequest, Remember, distributed_lock};

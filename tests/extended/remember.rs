@@ -1,6 +1,7 @@
 //! Stored results next to other work: large values on slow links, waiting retries, and other users of the key.
 
-use super::{HOUR, SECOND, TTL};
+use crate::point_of_no_return::{HOUR, SECOND};
+use crate::transactions::TTL;
 use futures_util::future::join_all;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet, Mode, eventually, eventually_async};

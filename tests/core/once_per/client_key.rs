@@ -1,6 +1,6 @@
 //! `IdempotencyKey` as an axum extractor, with keys as clients send them.
 
-use super::support::*;
+use crate::transactions::*;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, Request, State};
 use axum::routing::{Router, post};
