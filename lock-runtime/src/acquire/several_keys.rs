@@ -1,7 +1,8 @@
 //! Requests the keys of a call: in order, or in parallel to save a round trip for each.
 //!
-//! Two calls that request keys in parallel can each get some of them. A call therefore keeps only the keys before its first busy one, as if
-//! it had requested them in order. The call that got the first common key then finds the others released.
+//! Two calls that request keys in parallel can each get some of them. A call therefore keeps only the keys before its
+//! first busy one, as if it had requested them in order. The call that got the first common key then finds the others
+//! released.
 
 use std::time::Duration;
 
@@ -48,11 +49,11 @@ pub(super) enum Order {
     GrowingBatches,
 }
 
-/// `is_hopeful` means that this is the call's first attempt, and that none of its keys is known to be contended.
-fn order(keys: usize, is_hopeful: bool, is_last: bool, is_overloaded: bool) -> Order {
+/// Chooses the order. `uncontended` holds for a call's first attempt, if none of its keys is known to be contended.
+fn order(keys: usize, uncontended: bool, is_last: bool, is_overloaded: bool) -> Order {
     match keys {
         _ if is_overloaded => Order::OneByOne,
-        2.. if is_hopeful => Order::AtOnce,
+        2.. if uncontended => Order::AtOnce,
         ..=MAX_SEQUENTIAL_KEYS => Order::OneByOne,
         // Two calls with batches can each get some keys and both fail, so a last attempt must not use them.
         _ if is_last => Order::OneByOne,
@@ -74,9 +75,11 @@ impl Locks<'_> {
         let acquirer = self.caller.acquirer;
         let now = acquirer.context.now();
         let is_busy = |turn: &Turn| acquirer.busy_keys.has(turn.key(), now);
-        let is_hopeful = is_first && !watch.expects_contention && !self.turns.iter().any(is_busy);
-        let is_overloaded = acquirer.quorum.is_overloaded(&self.caller.policy.lock.key);
-        order(self.turns.len(), is_hopeful, is_last, is_overloaded)
+        let uncontended = is_first && !watch.expects_contention && !self.turns.iter().any(is_busy);
+        let order = |is_overloaded| order(self.turns.len(), uncontended, is_last, is_overloaded);
+        // Checking for an overload also updates the admission window, so do it only if it matters.
+        let key = &self.caller.policy.lock.key;
+        order(order(false) != Order::OneByOne && acquirer.quorum.is_overloaded(key))
     }
 
     /// Acquires the locks. If one fails, the others are released.
@@ -240,8 +243,8 @@ mod tests {
 
     #[test]
     fn each_attempt_has_its_order() {
-        // The keys, whether the attempt is hopeful, whether it is the last, and the order without an overload.
-        for (keys, is_hopeful, is_last, expected) in [
+        // The keys, whether it is a first attempt without contention, whether it is the last, and the order without an overload.
+        for (keys, uncontended, is_last, expected) in [
             (1, true, false, OneByOne),
             (2, true, false, AtOnce),
             (2, true, true, AtOnce),
@@ -252,13 +255,17 @@ mod tests {
             (100, false, false, GrowingBatches),
             (4, false, true, OneByOne),
         ] {
-            let case = (keys, is_hopeful, is_last);
+            let case = (keys, uncontended, is_last);
             assert_eq!(
-                order(keys, is_hopeful, is_last, false),
+                order(keys, uncontended, is_last, false),
                 expected,
                 "{case:?}"
             );
-            assert_eq!(order(keys, is_hopeful, is_last, true), OneByOne, "{case:?}");
+            assert_eq!(
+                order(keys, uncontended, is_last, true),
+                OneByOne,
+                "{case:?}"
+            );
         }
     }
 }

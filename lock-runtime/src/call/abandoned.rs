@@ -13,7 +13,8 @@ use crate::options::{LockOptions, OnCancel};
 
 const MAX_ABANDONED: usize = 32;
 
-/// Returns why a handler's call is refused, which it is while too many of its bodies lack a caller. A nested call is part of work that has started.
+/// Returns the reason to refuse a handler's call, if too many of its bodies lack a caller. A nested call is part of work
+/// that has started.
 pub(super) fn refusal(manager: &ManagerInner, options: &LockOptions) -> Option<String> {
     let count = id(options).map_or(0, |handler| manager.abandoned.count(handler));
     if count < MAX_ABANDONED || current::innermost().is_some() {

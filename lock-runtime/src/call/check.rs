@@ -14,7 +14,8 @@ use crate::options::{LockOptions, Plan, Work};
 const NEEDS_REDIS: &str = "this function needs Redis to exclude other replicas, but the lock node is `none`; list your Redis \
     servers in LOCK_NODES. Without Redis, a function needs `once_per`, or `transaction` with `redis = optional`";
 
-/// Applies the defaults to `options`, and validates the call. `repeat` sees the outcome for a job.
+/// Applies the defaults to `options`, and validates the call. Under `repeat`, a job with a `tick` is invalid too, and
+/// an invalid job can end that `repeat`.
 pub(super) fn check(manager: &ManagerInner, options: &LockOptions) -> Result<Plan, LockError> {
     let plan = check_call(manager, options);
     match options.is_job().then(Reports::current).flatten() {

@@ -297,6 +297,7 @@ impl Guard {
             Ok(Success::ForNodes(_)) | Err(_) => None,
             Ok(_) => lease.succeed(None),
         };
+        // This does nothing unless the lock is a job's, or wraps a job.
         if stored.is_ok() {
             jobs::call::ended(lease);
         }

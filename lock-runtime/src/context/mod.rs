@@ -26,7 +26,7 @@ pub(crate) struct Context {
     pub(crate) counters: Counters,
     pub(crate) log_timer: LogTimer,
     pub(crate) lifecycle: Lifecycle,
-    /// Bounds the database writes that are retried in the background.
+    /// Limits the database writes that are retried in the background to 16 MiB.
     #[cfg(feature = "remember")]
     pub(crate) late_write_bytes: Arc<tokio::sync::Semaphore>,
     pub(crate) risks: RiskSettings,

@@ -40,7 +40,7 @@ const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration
 /// How long a background task retries storing a result or withdrawing an in-doubt marker.
 const BACKGROUND_RETRY_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// The minimum size counted for a background write, which limits their number to 4,096.
+/// The minimum size counted for a background write, so that at most 4,096 fit into [their limit](Context::late_write_bytes).
 const MIN_BYTES_PER_WRITE: usize = 4 << 10;
 
 /// One call's handle to the row that stores its result or in-doubt marker.

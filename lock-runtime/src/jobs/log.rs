@@ -63,7 +63,7 @@ pub(super) fn succeeded(lease: &LeaseInner) {
     }
 }
 
-/// Logs the end of a run that has no other line. Both the body and `repeat` call this when they have finished with the
+/// Logs the end of a job's run that has no other line. Both the body and `repeat` call this when they have finished with the
 /// run, and it takes effect for the later of the two.
 pub(crate) fn ensure_end(lease: &LeaseInner) {
     if lease.run.awaits_repeat() || lease.functions.load(Ordering::SeqCst) > 0 {

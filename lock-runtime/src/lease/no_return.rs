@@ -179,7 +179,7 @@ fn warn_of_mark_in_redis(lease: &LeaseInner) {
 }
 
 /// Reports a function that has passed its point of no return, and has neither withdrawn the marker nor succeeded.
-pub(super) fn report_left_mark(lease: &LeaseInner) {
+pub(super) fn report_remaining_mark(lease: &LeaseInner) {
     if lease.nesting.is_past_no_return()
         && !lease.no_return.is_withdrawn.load(Ordering::Acquire)
         && !lease.ending.has_succeeded()

@@ -1,6 +1,11 @@
 //! The functions whose keys the tests of edited keys compare with the table. They are in a library, because the rows of an
 //! earlier build say whether a function was in a library or in a binary.
 
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "their only errors are those of the lock"
+)]
+
 use super::once_per::{dialect, on_postgres, query};
 use super::{Connection, Driver};
 use crate::{RedisServer, patient_builder};
@@ -69,6 +74,7 @@ pub async fn card<D: Driver>(db: Arc<D::Pool>, id: u32) -> Result<(), LockError>
 }
 
 /// A type whose method is a payment.
+#[derive(Debug)]
 pub struct Refund;
 
 impl Refund {

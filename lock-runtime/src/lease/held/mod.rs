@@ -1,4 +1,5 @@
-//! A held lock: its grants, its expiry, its [renewal] and its release. It does not know what runs under it.
+//! A held lock: its grants, its expiry, its [renewal] and its release. It does not know what runs under it,
+//! so the caller of a release says what to [`Leave`] on the nodes.
 
 mod renewal;
 

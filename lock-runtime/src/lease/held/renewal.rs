@@ -29,8 +29,8 @@ pub(in crate::lease) type LateRenewal = Opaque<Vec<RenewalRound>>;
 
 impl Held {
     /// Renews all locks, and returns whether the outcome is conclusive: `true` if they were renewed or are lost, and
-    /// `false` if the vote was undecided, for example because too few nodes responded in time. Returns `None` if the lock
-    /// had ended before, or was released meanwhile.
+    /// `false` if the vote was undecided, for example because too few nodes responded in time. In that case, it also
+    /// returns the rounds whose votes can still arrive. Returns `None` if the lock had ended, or was released meanwhile.
     ///
     /// Admission control may delay the requests until `send_by`.
     pub(in crate::lease) async fn renew(
@@ -94,13 +94,14 @@ impl Held {
 
     /// Keeps the rounds of a renewal that has timed out, unless too many are waiting for their votes.
     fn keep_late(&self, rounds: Vec<RenewalRound>) -> Option<LateRenewal> {
+        let rounds = Opaque::new(rounds);
         let late = &mut self.state().late_renewals;
-        let rounds = (late.len() < MAX_LATE_RENEWALS).then(|| Opaque::new(rounds))?;
-        late.push(rounds.clone());
-        Some(rounds)
+        let kept = (late.len() < MAX_LATE_RENEWALS).then(|| rounds.clone());
+        late.extend(kept.clone());
+        kept
     }
 
-    /// Applies the votes that have arrived after a timeout. Returns whether they were conclusive.
+    /// Applies the votes that have arrived after a timeout. Returns whether they have renewed the lock or shown its loss.
     pub(in crate::lease) fn record_late_votes(&self, rounds: &LateRenewal) -> bool {
         let is_other = |other: &LateRenewal| other.as_ptr() != rounds.as_ptr();
         self.state().late_renewals.retain(is_other);
