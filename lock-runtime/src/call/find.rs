@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 
 use super::outcome::{NotRun, Outcome};
 use super::report::Wait;
-use super::{Guard, acquire_for_body};
+use super::{Guard, check_and_acquire};
 use crate::context::Origin;
 use crate::database::health::{PoolId, SLOW_FAILURE};
 use crate::database::limits::Limits;
@@ -198,11 +198,12 @@ impl Guard {
                 return Err(NotRun::Error(error));
             }
             retry.options.wait = wait_left();
-            let lease = acquire_for_body(&retry, &self.span, wait).await;
-            self.lease = Some(lease.map_err(|not_run| match not_run {
+            let acquiring = pin!(check_and_acquire(&retry, wait));
+            let lease = self.span.around(acquiring).await;
+            self.hold(lease).map_err(|not_run| match not_run {
                 NotRun::Error(error) => NotRun::Error(error.with_elapsed(context.since(began))),
                 stored @ NotRun::Stored(_) => stored,
-            })?);
+            })?;
             if retry.options.wait.is_some_and(|left| left.is_zero()) {
                 break;
             }

@@ -116,16 +116,6 @@ pub(crate) async fn without_body(request: &LockRequest) -> Result<Lease, LockErr
     lease
 }
 
-async fn acquire_for_body(
-    request: &LockRequest,
-    span: &CallSpan,
-    wait: &mut Wait,
-) -> Result<LeaseShare, NotRun> {
-    let lease = span.around(pin!(check_and_acquire(request, wait))).await;
-    let share = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
-    share.map_err(|error| NotRun::new(error, &request.options))
-}
-
 #[doc(hidden)]
 impl Guard {
     #[must_use]
@@ -169,18 +159,32 @@ impl Guard {
         }
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
         let mut wait = Wait::default();
-        let found = async {
-            self.lease = Some(acquire_for_body(&self.request, &self.span, &mut wait).await?);
-            self.find(outcome, &mut wait).await
-        }
-        .await;
-        self.report_start(wait, found.as_ref().err());
-        let not_run = match found {
-            Ok(open) => return Ok(Begun::Open(open)),
-            Err(not_run) => not_run,
+        // The block and the moves keep the future of a waiting call small.
+        let not_run = {
+            let (span, call) = (&self.span, &self.request);
+            let lease = span.around(pin!(check_and_acquire(call, &mut wait))).await;
+            let found = match self.hold(lease) {
+                Ok(()) => self.find(outcome, &mut wait).await,
+                Err(not_run) => Err(not_run),
+            };
+            match found {
+                Ok(open) => {
+                    self.report_start(wait, None);
+                    return Ok(Begun::Open(open));
+                }
+                Err(not_run) => not_run,
+            }
         };
+        self.report_start(wait, Some(&not_run));
         let replayed = self.finish_without_body(not_run, replay).await;
         replayed.map(Begun::Replayed)
+    }
+
+    /// Keeps an acquired lease for the body.
+    fn hold(&mut self, lease: Result<Lease, NotAcquired>) -> Result<(), NotRun> {
+        let share = lease.and_then(|lease| Ok(LeaseShare::new(lease)?));
+        self.lease = Some(share.map_err(|error| NotRun::new(error, &self.request.options))?);
+        Ok(())
     }
 
     /// Releases the lock of a call whose body does not run, and returns the stored result or the error.
