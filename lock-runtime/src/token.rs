@@ -92,6 +92,9 @@ impl fmt::Debug for Token {
 /// The prefix that turns an owner token into the tombstone of a forced release.
 pub(crate) const FORCED: &[u8] = b"forced:";
 
+/// The value of a paused lock. It names no owner, so no release deletes it.
+pub(crate) const PAUSE: &[u8] = b"forced:paused";
+
 /// A lock's owner, identified by the token that its client wrote to Redis.
 ///
 /// Anyone with the token can release the lock, so do not log it. The [`Debug`](fmt::Debug) output omits it.
@@ -122,7 +125,13 @@ impl LockOwner {
     /// Returns whether the lock was [force-released](crate::LockManager::force_release) from this owner.
     #[must_use]
     pub fn was_forced(&self) -> bool {
-        self.0.starts_with(FORCED)
+        self.0.starts_with(FORCED) && !self.is_pause()
+    }
+
+    /// Returns whether this is no owner, but an operator's [pause](crate::LockManager::pause).
+    #[must_use]
+    pub fn is_pause(&self) -> bool {
+        *self.0 == *PAUSE
     }
 }
 

@@ -1,6 +1,7 @@
 //! Parses the command line and dispatches to the subcommands.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -44,7 +45,7 @@ enum Command {
     /// Run a command under a lock
     #[cfg(unix)]
     Run(Box<run::Options>),
-    /// List held locks, last job runs and in-doubt keys under the prefix
+    /// List held locks, jobs with their last success and failures, and in-doubt keys under the prefix
     List {
         /// Only list keys that start with this string, after the prefix
         start: Option<String>,
@@ -54,7 +55,7 @@ enum Command {
         #[command(flatten)]
         format: Format,
     },
-    /// Show who holds a lock, on which nodes, and for how long
+    /// Show who holds a lock, on which nodes and for how long, and a job's last ten runs
     Inspect {
         /// The lock key, without the prefix
         key: String,
@@ -69,6 +70,17 @@ enum Command {
         #[arg(long, value_name = "INDEX", allow_negative_numbers = true, value_parser = clap::value_parser!(u16).range(0..=1023))]
         permit: Option<u16>,
     },
+    /// Stop a job, a leader or any other holder at its next renewal, and keep the lock busy
+    Pause {
+        #[command(flatten)]
+        target: admin::Target,
+        /// How long the pause lasts: at least the longest TTL, and at most 30d
+        #[arg(long = "for", value_name = "TIME", value_parser = crate::settings::duration)]
+        time: Duration,
+    },
+    /// End a pause. The lock is free within the longest TTL
+    #[command(mut_arg("yes", |yes| yes.hide(true)))]
+    Resume(admin::Target),
     /// Clear a job's last-run record, so that the next call runs it again
     Rerun {
         #[command(flatten)]
@@ -100,6 +112,8 @@ fn execute() -> Result<(), Exit> {
         Command::List { start, .. } => start.as_deref(),
         Command::Inspect { key, .. } => Some(&**key),
         Command::Release { target, .. }
+        | Command::Pause { target, .. }
+        | Command::Resume(target)
         | Command::Rerun { target, .. }
         | Command::ClearResult(target) => Some(&*target.key),
         _ => None,
@@ -135,6 +149,12 @@ fn execute() -> Result<(), Exit> {
                 permit: permit.map(usize::from),
             };
             change(release, target)
+        }
+        Command::Pause { target, time } => change(Change::Pause(time), target),
+        // This harms nothing, so it needs no --yes.
+        Command::Resume(mut target) => {
+            target.yes = true;
+            change(Change::Resume, target)
         }
         Command::Rerun { target, now: true } => change(Change::RunNow, target),
         Command::Rerun { target, .. } => change(Change::Rerun, target),

@@ -53,6 +53,8 @@ impl Holders {
         let now = context.now();
         let earlier = self.take(&key);
         let seen = match (holder, earlier) {
+            // A pause is neither stuck, nor has it crashed when it ends.
+            (Some(holder), _) if holder.owner.is_pause() => return,
             (Some(holder), earlier) => {
                 let seen = Observation::new(context, policy, holder, sent_at).continuing(earlier);
                 let seems_dead = policy.lock.extend && seen.expires.is_some();

@@ -203,6 +203,8 @@ impl<D: Database> WithDatabase<D> {
         let status = lock.status();
         if let LockStatus::Held { remaining, .. } | LockStatus::Forced { remaining, .. } = status {
             return Err(busy(remaining));
+        } else if let LockStatus::Paused { remaining } = status {
+            return Err(busy(remaining).paused_if(true));
         }
         let other = match (what, lock.receipt) {
             (Clear::Result, Some(ReceiptKind::JobRun)) => {

@@ -31,7 +31,7 @@ pub struct ForceRelease {
 pub struct NodeRelease {
     /// The node's name, as it appears in errors.
     pub node: Arc<str>,
-    /// The owner that held the lock on this node.
+    /// The owner that held the lock on this node, or a [pause](LockOwner::is_pause), which stays.
     pub taken_from: Option<LockOwner>,
     /// The maximum time until the lock is free on this node. `None` if the release failed there.
     pub free_in: Option<Duration>,
@@ -75,7 +75,7 @@ impl ForceRelease {
         self.free_in().is_some()
     }
 
-    /// Returns whether none of the responding nodes had the lock.
+    /// Returns whether none of the responding nodes had the lock or a pause.
     #[must_use]
     pub fn was_free(&self) -> bool {
         self.nodes.iter().all(|node| node.taken_from.is_none())
@@ -96,6 +96,7 @@ impl NodeRelease {
         let free_in = self.free_in.map(|left| Rounded(left).to_string());
         let result = match (&self.error, &self.taken_from) {
             (Some(error), _) => error.to_string(),
+            (None, Some(owner)) if owner.is_pause() => "paused, which only resume ends".to_owned(),
             (None, Some(owner)) => format!("taken from {owner}"),
             (None, None) if self.free_in == Some(Duration::ZERO) => "not held".to_owned(),
             (None, None) => "not held, but blocked until then".to_owned(),
@@ -111,12 +112,14 @@ impl fmt::Display for ForceRelease {
         if self.permit > 0 {
             key = format!("{key} (permit {})", self.permit);
         }
+        let mut owners = self.nodes.iter().flat_map(|node| &node.taken_from);
         match self.free_in() {
             None => writeln!(
                 f,
                 "{key}: not released, because too few nodes answered; its holder can still renew it, so try again"
             )?,
             Some(_) if self.was_free() => writeln!(f, "{key}: not held")?,
+            Some(_) if owners.all(LockOwner::is_pause) => writeln!(f, "{key}: paused; use resume")?,
             Some(free_in) => writeln!(
                 f,
                 "{key}: taken from its holder, free within {}",

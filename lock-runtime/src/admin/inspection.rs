@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Run;
 use crate::database::receipt::{Done, Mark, Receipt, Stored};
 use crate::error::LastRun;
 use crate::key::LockKey;
@@ -23,6 +24,8 @@ pub struct Inspection {
     pub nodes: Vec<NodeInspection>,
     /// The last successful run, if the key belongs to a job.
     pub last_run: Option<LastRun>,
+    /// The last ten runs, the newest first, if the key belongs to a job that is not inside another one.
+    pub runs: Vec<Run>,
     /// The stored result, if the key belongs to a function with `remember`.
     pub result: Option<StoredResult>,
     /// The in-doubt marker, if a call passed its point of no return and stored no result. If the lock is held, that
@@ -216,6 +219,12 @@ pub enum LockStatus {
         /// The maximum time until the lock is free.
         remaining: Option<Duration>,
     },
+    /// An operator has [paused](crate::LockManager::pause) the lock on a majority of the nodes.
+    #[non_exhaustive]
+    Paused {
+        /// The time until the pause ends. `None` if another program wrote it without a TTL.
+        remaining: Option<Duration>,
+    },
     /// The lock can be acquired.
     Free,
     /// No owner has a majority, but the lock cannot be acquired. For example, a process died while acquiring it, or
@@ -226,12 +235,13 @@ pub enum LockStatus {
 }
 
 impl LockStatus {
-    /// Returns a machine-readable name: `held`, `forced`, `free`, `split` or `unknown`.
+    /// Returns a machine-readable name: `held`, `forced`, `paused`, `free`, `split` or `unknown`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Held { .. } => "held",
             Self::Forced { .. } => "forced",
+            Self::Paused { .. } => "paused",
             Self::Free => "free",
             Self::Split => "split",
             Self::Unknown => "unknown",
@@ -275,6 +285,7 @@ impl Inspection {
             key,
             nodes: nodes.collect(),
             last_run,
+            runs: Vec::new(),
             result,
             doubt,
             receipt: None,
@@ -354,6 +365,21 @@ impl Inspection {
         }
     }
 
+    /// Returns how many nodes have a [pause](crate::LockManager::pause). One on a minority does not hold the lock, but leaves
+    /// fewer nodes that may fail.
+    #[must_use]
+    pub fn paused_nodes(&self) -> usize {
+        let holders = self.nodes.iter().filter_map(|node| node.holder.as_ref());
+        holders.filter(|holder| holder.owner.is_pause()).count()
+    }
+
+    /// Describes a pause that is not known to be on a majority.
+    pub(super) fn partial_pause(&self) -> Option<String> {
+        let (paused, all) = (self.paused_nodes(), self.nodes.len());
+        let text = || format!("paused on only {paused} of {all} nodes, so pause again or resume");
+        (1..self.needed).contains(&paused).then(text)
+    }
+
     /// Returns the status of a lock that one owner has on a majority. `holders` are that owner's entries, one per node.
     fn majority_status(&self, mut holders: Vec<&Holder>) -> LockStatus {
         let forced = holders.iter().filter(|holder| holder.owner.was_forced());
@@ -368,7 +394,9 @@ impl Inspection {
         let mut owners = holders.iter().map(|holder| holder.owner.clone());
         let owner = owners.find(|owner| owner.was_forced() == is_forced);
         let owner = owner.unwrap_or_else(|| LockOwner(Box::default()));
-        if is_forced {
+        if owner.is_pause() {
+            LockStatus::Paused { remaining }
+        } else if is_forced {
             LockStatus::Forced { owner, remaining }
         } else {
             LockStatus::Held { owner, remaining }
@@ -404,7 +432,7 @@ impl NodeInspection {
 
 pub(super) fn format_ttl(remaining: Option<Duration>) -> String {
     match remaining {
-        Some(remaining) => Rounded(remaining).to_string(),
+        Some(remaining) => HumanDuration(remaining).to_string(),
         None => "no TTL".to_owned(),
     }
 }
@@ -431,6 +459,7 @@ impl fmt::Display for LockStatus {
                     format_ttl(*remaining)
                 )
             }
+            Self::Paused { remaining } => write!(f, "paused for {}", format_ttl(*remaining)),
             Self::Free => f.write_str("free"),
             Self::Split => f.write_str("not held, but too few nodes would grant it"),
             Self::Unknown => f.write_str("unknown: too few voting nodes responded"),
@@ -459,6 +488,9 @@ impl fmt::Display for Inspection {
         {
             writeln!(f, "other permits: unknown: {error}")?;
         }
+        if let Some(pause) = self.partial_pause() {
+            writeln!(f, "{pause}")?;
+        }
         if let Some(last_run) = &self.last_run {
             let next = last_run.next_due_text();
             writeln!(f, "last run: {last_run}, by {}{next}", last_run.owner)?;
@@ -480,6 +512,9 @@ impl fmt::Display for Inspection {
         }
         if let Some(age) = self.run_requested {
             writeln!(f, "run requested: {} ago", HumanDuration(age))?;
+        }
+        if !self.runs.is_empty() {
+            write!(f, "\nrecent runs:\n{}", self.run_table())?;
         }
         if !self.permits.is_empty() {
             write!(f, "\npermit 0 on each node:")?;

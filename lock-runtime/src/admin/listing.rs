@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, join, join_all, select};
 use tokio::sync::oneshot;
 
 use super::inspection::{Inspection, LockStatus, format_ttl};
@@ -30,8 +30,8 @@ const BATCH_SIZE: usize = 32;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The keys with a lock or permit that is not known to be free, a last run, a pending run request, an in-doubt
-    /// marker or an unreadable record, in sorted order.
+    /// The keys with a lock or permit that is not known to be free, a pause, a recent or last run, a pending run request,
+    /// an in-doubt marker or an unreadable record, in sorted order.
     pub locks: Vec<Inspection>,
     /// Whether more keys matched than the limit allowed.
     pub is_truncated: bool,
@@ -126,8 +126,10 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     let names = || quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     let mut locks = Vec::new();
     for keys in keys.chunks(BATCH_SIZE) {
-        let responses = join_all(keys.iter().map(|key| states(quorum, key, &errors))).await;
-        for (key, states) in keys.iter().zip(responses) {
+        let has_failed = |node: usize| errors[node].is_some();
+        let read = |key| join(states(quorum, key, &errors), quorum.runs(key, has_failed));
+        let responses = join_all(keys.iter().map(read)).await;
+        for (key, (states, runs)) in keys.iter().zip(responses) {
             for (error, state) in errors.iter_mut().zip(&states) {
                 if let Err(failed @ (NodeError::Failed(..) | NodeError::Disconnected(_))) = state {
                     *error = Some(failed.clone());
@@ -135,6 +137,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
             }
             let mut lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
             lock.run_requested = reruns.get(key).map(|request| request.age);
+            lock.add_runs(runs, quorum.context.wall_clock.now());
             if let Some(stored) = receipts.get(&*key.prefixed(&quorum.context.prefix)) {
                 lock.merge_receipt(stored);
             }
@@ -176,7 +179,9 @@ async fn states(
 /// Returns whether the lock itself needs a row in the listing, regardless of its other permits.
 fn has_own_row(lock: &Inspection) -> bool {
     lock.status() != LockStatus::Free
+        || lock.paused_nodes() > 0
         || lock.last_run.is_some()
+        || !lock.runs.is_empty()
         || lock.doubt.is_some()
         || lock.run_requested.is_some()
         || is_unreadable(lock)
@@ -187,7 +192,7 @@ fn is_unreadable(lock: &Inspection) -> bool {
 }
 
 /// Returns a short name for an owner: its label, or else the first eight characters of its token.
-fn owner_name(owner: &LockOwner) -> String {
+pub(super) fn owner_name(owner: &LockOwner) -> String {
     match owner.label() {
         Some(label) => Escaped(label).to_string(),
         None => format!("{:.8}…", owner.to_string()),
@@ -203,26 +208,34 @@ fn cells(key: String, status: &LockStatus, last_run: String) -> [String; 5] {
         LockStatus::Held { owner, remaining } | LockStatus::Forced { owner, remaining } => {
             (format_ttl(*remaining), owner_name(owner))
         }
+        LockStatus::Paused { remaining } => (format_ttl(*remaining), none()),
         _ => (none(), none()),
     };
     [key, status.name().to_owned(), expires, holder, last_run]
 }
 
 fn last_run(lock: &Inspection) -> String {
+    let since_success = lock.since_success();
     let last = match (&lock.last_run, &lock.doubt) {
-        (_, Some(doubt)) => format!("in doubt: {doubt}"),
-        (Some(run), _) => format!(
+        (_, Some(doubt)) => Some(format!("in doubt: {doubt}")),
+        (Some(run), _) => Some(format!(
             "{run}, by {}{}",
             owner_name(&run.owner),
             run.next_due_text()
-        ),
-        _ if is_unreadable(lock) => "unreadable".to_owned(),
-        _ => none(),
+        )),
+        _ if is_unreadable(lock) => Some("unreadable".to_owned()),
+        _ if !since_success.is_empty() => Some("no success recorded".to_owned()),
+        _ => None,
     };
-    match lock.run_requested {
-        Some(age) if last == none() => format!("run requested {} ago", HumanDuration(age)),
-        Some(age) => format!("{last}; run requested {} ago", HumanDuration(age)),
-        None => last,
+    let requested = lock
+        .run_requested
+        .map(|age| format!("run requested {} ago", HumanDuration(age)));
+    let parts = last.into_iter().chain(since_success).chain(requested);
+    let parts: Vec<_> = parts.chain(lock.partial_pause()).collect();
+    if parts.is_empty() {
+        none()
+    } else {
+        parts.join("; ")
     }
 }
 

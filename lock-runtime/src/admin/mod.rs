@@ -1,14 +1,17 @@
 //! Types for diagnosing and repairing locks.
 //!
 //! They are returned by [`check`](crate::LockManager::check), [`list`](crate::LockManager::list),
-//! [`inspect`](crate::LockManager::inspect) and [`force_release`](crate::LockManager::force_release).
+//! [`inspect`](crate::LockManager::inspect), [`pause`](crate::LockManager::pause) and
+//! [`force_release`](crate::LockManager::force_release).
 
 pub(crate) mod check;
 mod database;
 mod force_release;
 mod inspection;
 mod listing;
+mod pause;
 mod permits;
+mod runs;
 
 use std::sync::Arc;
 
@@ -28,13 +31,17 @@ pub use inspection::{
 };
 pub use listing::Listing;
 pub(crate) use listing::list;
+pub use pause::Pause;
+pub(crate) use pause::{pause, resume};
+
+pub use crate::node::{Run, RunOutcome};
 
 const STOPPED: &str = "the lock manager has stopped";
 
 /// Reads a lock's holder and the other state that the nodes store for its key.
 ///
-/// Permits are left out, because reading them takes about a thousand commands and `repeat` may call this function for
-/// all its cron jobs at once.
+/// Recent runs and permits are left out, because `repeat` may call this function for all its cron jobs at once, and
+/// reading the permits takes about a thousand commands.
 pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
     let task_quorum = Arc::clone(quorum);
@@ -45,7 +52,7 @@ pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspec
 }
 
 /// Implements [`LockManager::inspect`](crate::LockManager::inspect). Unlike [`inspect`], it also reads the lock's
-/// permits and any pending run request.
+/// permits, its recent runs and any pending run request.
 pub(crate) async fn inspect_all(
     quorum: &Arc<Quorum>,
     key: LockKey,
@@ -53,11 +60,16 @@ pub(crate) async fn inspect_all(
     check_key(quorum, &key)?;
     let task_quorum = Arc::clone(quorum);
     let job = key.clone();
-    let request = async move { task_quorum.reruns(&job).await.ok()?.remove(&job) };
-    let request = quorum.context.runtime.run_to_end(request);
-    let (lock, request) = join(inspect_with_permits(quorum, key), request).await;
-    let mut lock = lock?;
-    lock.run_requested = request.flatten().map(|request| request.age);
+    let of_job = async move {
+        task_quorum.startup.finished().await;
+        let request = async { task_quorum.reruns(&job).await.ok()?.remove(&job) };
+        join(request, task_quorum.runs(&job, |_| false)).await
+    };
+    let of_job = quorum.context.runtime.run_to_end(of_job);
+    let (lock, of_job) = join(inspect_with_permits(quorum, key), of_job).await;
+    let (mut lock, (request, runs)) = (lock?, of_job.unwrap_or_default());
+    lock.run_requested = request.map(|request| request.age);
+    lock.add_runs(runs, quorum.context.wall_clock.now());
     Ok(lock)
 }
 

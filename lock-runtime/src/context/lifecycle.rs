@@ -33,8 +33,8 @@ pub(crate) struct Lifecycle {
     pub(crate) grants: WaitGroup,
     /// Counts the releases that are still waiting for a node's confirmation.
     pub(crate) releases: WaitGroup,
-    /// Counts the runs of jobs whose end has not been logged yet.
-    pub(crate) unlogged_runs: WaitGroup,
+    /// Counts the runs of jobs whose end has not been logged, or not been written to the recent runs yet.
+    pub(crate) unreported_runs: WaitGroup,
     /// How many functions the end of the grace period has cancelled, and no log line has reported yet.
     pub(crate) cut_off: AtomicUsize,
     executed_releases: AtomicUsize,

@@ -166,6 +166,7 @@ fn busy(key: &LockKey, elapsed: Duration, retry_after: Duration) -> LockError {
         elapsed,
         retry_after,
         never_expires: false,
+        is_paused: false,
         is_in_database: true,
         votes: Vec::new(),
     }

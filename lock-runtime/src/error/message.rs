@@ -12,24 +12,24 @@ impl LockError {
         match self {
             Self::Busy {
                 elapsed,
-                is_in_database: true,
-                ..
-            } => write!(
-                f,
-                "{lock} is busy: held by another caller (waited {elapsed:.1?}; a transaction has the row of one of its keys)"
-            ),
-            Self::Busy {
-                elapsed,
                 retry_after,
                 never_expires,
+                is_paused,
+                is_in_database,
                 ..
             } => {
-                write!(
-                    f,
-                    "{lock} is busy: held by another caller (waited {elapsed:.1?}; "
-                )?;
-                if *never_expires {
+                let cause = if *is_paused {
+                    "is busy: paused by an operator"
+                } else {
+                    "is busy: held by another caller"
+                };
+                write!(f, "{lock} {cause} (waited {elapsed:.1?}; ")?;
+                if *is_in_database {
+                    f.write_str("a transaction has the row of one of its keys)")
+                } else if *never_expires {
                     f.write_str("its key has no TTL, so another program wrote it; delete it if it is not needed)")
+                } else if *is_paused {
+                    write!(f, "the pause ends in {})", HumanDuration(*retry_after))
                 } else {
                     write!(f, "expires in {} unless renewed)", Rounded(*retry_after))
                 }

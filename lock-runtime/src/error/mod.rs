@@ -66,6 +66,8 @@ pub enum LockError {
         retry_after: Duration,
         /// Whether the Redis key has no TTL, which means that another program wrote it.
         never_expires: bool,
+        /// Whether an operator has [paused](crate::LockManager::pause) the lock. If so, `retry_after` is the rest of the pause.
+        is_paused: bool,
         /// Whether a transaction has locked the row for one of the call's keys. If so, `retry_after` is only an
         /// estimate.
         is_in_database: bool,
@@ -411,9 +413,17 @@ impl LockError {
             elapsed: Duration::ZERO,
             retry_after,
             never_expires: false,
+            is_paused: false,
             is_in_database: false,
             votes,
         }
+    }
+
+    pub(crate) fn paused_if(mut self, has_pause: bool) -> Self {
+        if let Self::Busy { is_paused, .. } = &mut self {
+            *is_paused = has_pause;
+        }
+        self
     }
 
     pub(crate) fn already_done(key: &LockKey, last_run: LastRun) -> Self {

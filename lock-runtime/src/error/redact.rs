@@ -13,7 +13,7 @@ const AFTER_KEY: [&str; 16] = [
     "had expired before it was released",
     "has an unreadable record: ",
     "has no answer, ",
-    "is busy: held by ",
+    "is busy: ",
     "is in doubt: ",
     "is not available: ",
     "is not due: ",

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::lease::LeaseInner;
 use crate::lease::ending::BodyEnd;
-use crate::lease::job_run::{last_run, run_time};
+use crate::lease::job_run::{last_run, run_time, was_paused};
 use crate::quorum::Schedule;
 use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
@@ -21,7 +21,7 @@ const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
     if lease.run.start(lease.context().now(), due(lease)) {
-        lease.context().lifecycle.unlogged_runs.enter();
+        lease.context().lifecycle.unreported_runs.enter();
     }
     let name = lease.name();
     if logs_at_info(lease) {
@@ -43,7 +43,7 @@ impl<'a> EndLine<'a> {
 
 impl Drop for EndLine<'_> {
     fn drop(&mut self) {
-        self.0.context().lifecycle.unlogged_runs.leave();
+        self.0.context().lifecycle.unreported_runs.leave();
     }
 }
 
@@ -82,7 +82,9 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
     let name = lease.name();
     let took = run_time(lease);
     let lost_its_repeat = lease.run.lost_its_repeat();
-    if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
+    if was_paused(lease) && !is_inner_job(lease) {
+        log!(warn, name, due = %due_text(lease), ?took, "job stopped, because an operator has paused it");
+    } else if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
         // Only the caller has the job's own error.
         stopped_for_shutdown(lease, outcome);
     } else if lost_its_repeat && body == BodyEnd::Cancelled {
@@ -138,7 +140,7 @@ fn logs_at_info(lease: &LeaseInner) -> bool {
     period >= Some(MIN_INFO_PERIOD) && !is_inner_job(lease)
 }
 
-fn is_inner_job(lease: &LeaseInner) -> bool {
+pub(super) fn is_inner_job(lease: &LeaseInner) -> bool {
     lease.jobs().nth(1).is_some()
 }
 

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::{LeaseInner, current};
-use crate::node::{LockOwner, StoredRecord};
+use crate::node::{LockOwner, Run, RunOutcome, StoredRecord};
 use crate::quorum::Schedule;
+use crate::telemetry::Loss;
 
 #[derive(Debug, Default)]
 pub(crate) struct JobRun {
@@ -19,6 +20,10 @@ pub(crate) struct JobRun {
     lost_its_repeat: AtomicBool,
     has_seen_shutdown: AtomicBool,
     is_end_logged: AtomicBool,
+    /// The run as the nodes have it among the recent runs.
+    pub(crate) stored: OnceLock<Box<Run>>,
+    /// The outcome of a run whose body has stopped its work before the lease ended.
+    pub(crate) given_outcome: OnceLock<RunOutcome>,
 }
 
 impl JobRun {
@@ -88,6 +93,17 @@ pub(crate) fn last_run(lease: &LeaseInner) -> Option<StoredRecord> {
 pub(crate) fn run_time(lease: &LeaseInner) -> Duration {
     let start = lease.run.start.get();
     start.map_or(Duration::ZERO, |(at, _)| lease.context().since(*at))
+}
+
+/// Whether an operator's pause has stopped the run, through its own lock or one around it.
+pub(crate) fn was_paused(lease: &LeaseInner) -> bool {
+    let is_paused = |it: &LeaseInner| it.held.loss() == Some(Loss::Paused);
+    lease.completed_run().is_none() && lease.chain().any(is_paused)
+}
+
+/// Returns the owner under which the job holds its lock, or `None` after the release.
+pub(crate) fn owner(lease: &LeaseInner) -> Option<LockOwner> {
+    lease.held.read(lease.key(), |it| Some(it.owner()))
 }
 
 /// Records that this process waited for `holder` before it acquired the lock.

@@ -35,7 +35,7 @@ pub(crate) use redis::commands::server_error::{ServerError, ServerErrorKind};
 /// The key naming rules. All kinds of node share them, so an in-memory test rejects the same keys as production.
 pub(crate) use redis::keys::{
     MAX_PERMITS, OUTLINES, PREFIXES, PROBE, PermitKeys, RERUNS, RERUNS_LOCK, VOTES, is_alias,
-    permit_of, reserved,
+    reserved, runs as runs_key,
 };
 pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
@@ -44,6 +44,8 @@ pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };
 pub(crate) use stored::result::{Content, Kind, LookupLimit, ResultLookup, StoredResult};
+pub(crate) use stored::runs::MAX_RUNS;
+pub use stored::runs::{Run, RunOutcome};
 pub(crate) use stored::{Lookup, StoredMark, StoredValue};
 pub(crate) use watch::Watch;
 
@@ -164,12 +166,25 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
     }
 
     /// Replaces the lock's owner with a tombstone, even if the node abstains. Returns the previous holder, if any. The
-    /// tombstone stays for at least that holder's remaining time.
+    /// tombstone stays for at least that holder's remaining time. With [`ForceReleaseRequest::pause`], it changes the
+    /// lock's pause instead, and returns the holder afterwards.
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
-    /// Lists the keys that match the [`Scan`] and have a lock, a permit, a last-run record or an in-doubt marker, without
-    /// changing anything.
+    /// Adds a run to the recent runs under `key`, or records its end. [`holder`](Self::holder) reads them back as the key's
+    /// owner. `timeout` starts when the future is first polled.
+    fn add_run(
+        self: Arc<Self>,
+        _key: Arc<str>,
+        _: &Run,
+        _ttl: Duration,
+        _timeout: Duration,
+    ) -> Pending<()> {
+        Box::pin(ready(Err(NodeError::unusable("it stores only locks"))))
+    }
+
+    /// Lists the keys that match the [`Scan`] and have a lock, a permit, a last-run record, a recent run or an in-doubt
+    /// marker, without changing anything.
     fn scan(self: Arc<Self>, _: Arc<Scan>) -> BoxFuture<'static, Result<Scanned, NodeError>> {
         Box::pin(ready(Err(NodeError::unusable("it cannot list its keys"))))
     }
@@ -269,7 +284,18 @@ pub(crate) struct ForceReleaseRequest {
     pub(crate) keep: Duration,
     /// An owner to write a tombstone for even where the lock is free, so that its next renewal cannot restore the lock.
     pub(crate) refused: Option<LockOwner>,
+    /// Set to change the lock's [pause](crate::token::PAUSE), instead of writing a tombstone.
+    pub(crate) pause: Option<PauseChange>,
     pub(crate) deadline: Deadline,
+}
+
+/// An operator's change to the pause of a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PauseChange {
+    /// Replaces any holder or earlier pause with a pause that lasts for `keep`, or for the rest of a longer lease.
+    Set,
+    /// Lowers the TTL of a longer pause to `keep`, and changes nothing else.
+    Shorten,
 }
 
 /// Identifies a waiter. IDs sort by the start of the wait, so the oldest waiter has the smallest.

@@ -14,8 +14,8 @@ pub(crate) struct Scanned {
 }
 
 impl Scanned {
-    /// Adds the locks that `key` belongs to, if it is the key of a permit other than 0, a last-run record or an
-    /// in-doubt marker.
+    /// Adds the locks that `key` belongs to, if it is the key of a permit other than 0, a last-run record, the recent
+    /// runs or an in-doubt marker.
     pub(super) fn add_locks_of(&mut self, scan: &Scan, key: &str) {
         for lock in locks_of(key) {
             scan.add(&mut self.locks, lock);

@@ -26,13 +26,14 @@ pub(crate) struct Expiry {
 
 const ENDED: u64 = u64::MAX - 8;
 
-const ENDS: [End; 6] = [
+const ENDS: [End; 7] = [
     End::Released,
     End::Lost(Loss::Expired),
     End::Lost(Loss::MaxHold),
     End::Lost(Loss::Taken),
     End::Lost(Loss::RenewerGone),
     End::Lost(Loss::ShutDown),
+    End::Lost(Loss::Paused),
 ];
 
 impl Expiry {

@@ -1,4 +1,4 @@
-//! Inspects or force-releases a lock on all nodes. A forced release replaces the owner token with a *tombstone*, which
+//! Inspects, pauses or force-releases a lock on all nodes. A forced release replaces the owner token with a *tombstone*, which
 //! names that owner and blocks the key until the owner releases it or it expires.
 
 use std::future::ready;
@@ -9,10 +9,11 @@ use super::Quorum;
 use super::rules::votes::majority;
 use crate::key::LockKey;
 use crate::node::{
-    Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, NodeError, PermitKeys,
+    Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeError, PauseChange,
+    PermitKeys,
 };
 
-/// The holder that a forced release has found on one node.
+/// The holder that an operator's request has found on one node.
 type FoundHolder = Result<Option<Holder>, NodeError>;
 
 /// The result of a forced release on one node.
@@ -51,6 +52,7 @@ impl Quorum {
                 key: Arc::clone(&wire_key),
                 keep,
                 refused,
+                pause: None,
                 deadline: self.long_deadline(),
             })
         };
@@ -74,6 +76,26 @@ impl Quorum {
             }
         });
         combine_responses(&answers, &refused.await, &owner, longest)
+    }
+
+    /// Writes or shortens a pause on all nodes. Returns each node's holder afterwards.
+    pub(crate) async fn pause(
+        &self,
+        key: &LockKey,
+        change: PauseChange,
+        keep: Duration,
+    ) -> Vec<FoundHolder> {
+        self.startup.finished().await;
+        let request = Arc::new(ForceReleaseRequest {
+            key: key.prefixed(&self.context.prefix),
+            // No lease lasts longer than `max_ttl`, so the holder has stopped by then.
+            keep: keep.max(self.context.max_ttl),
+            refused: None,
+            pause: Some(change),
+            deadline: self.long_deadline(),
+        });
+        let ask = |node: Arc<dyn Node>, _| node.force_release(Arc::clone(&request));
+        self.ask_all(request.deadline, ask).await
     }
 
     /// The deadline for an administrative request, which can wait longer than a lock call.
@@ -149,7 +171,9 @@ fn taken(first: &FoundHolder, second: &FoundHolder, longest: Duration) -> Result
 
 /// Returns the owner that holds the lock on the most nodes, and the longest time for which it may still use the lock.
 fn likely_holder(answers: &[FoundHolder], max_ttl: Duration) -> Option<(LockOwner, Duration)> {
-    let holders = || answers.iter().flatten().flatten();
+    let found = || answers.iter().flatten().flatten();
+    // A pause is no owner, and must not be copied to the other nodes.
+    let holders = || found().filter(|holder| !holder.owner.is_pause());
     let by = |holder: &Holder| {
         let owner = holder.owner.clone();
         holders().filter(move |other| other.owner.as_bytes() == owner.as_bytes())
@@ -170,6 +194,7 @@ fn survivor<'a>(answers: &'a [FoundHolder], tombstones: &[Option<&[u8]>]) -> Opt
         .iter()
         .flatten()
         .flatten()
+        .filter(|holder| !holder.owner.is_pause())
         .map(|holder| holder.owner.as_bytes());
     owners.clone().find(|owner| {
         let held = owners.clone().filter(|other| other == owner).count();

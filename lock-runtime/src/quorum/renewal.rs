@@ -7,7 +7,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::timeout_at;
 
 use super::admission::{Priority, Slot};
-use super::replies::{Collector, Inbox, Reply, decide};
+use super::replies::{Collector, Inbox, Reply, decide, is_paused};
 use super::rules::votes::Decision;
 use super::vanished::MissingVotes;
 use super::{Quorum, Tenure};
@@ -21,7 +21,7 @@ pub(crate) struct Renewal {
     pub(super) owner: Arc<Ownership>,
     pub(super) ttl: Duration,
     pub(super) fence: Option<Fence>,
-    /// Set for `redis = optional`. The database then provides the lock, so only a forced release counts as a loss.
+    /// Set for `redis = optional`. The database then provides the lock, so only a forced release or a pause counts as a loss.
     pub(crate) is_optional: bool,
 }
 
@@ -34,6 +34,8 @@ pub(crate) enum Renewed {
     Unknown(Vec<NodeVote>),
     /// A majority has another owner's lock, or the tombstone of a forced release.
     Taken,
+    /// A majority has a pause.
+    Paused,
 }
 
 /// The votes on one renewal request. They keep arriving after `node_timeout`, and are never combined with those of
@@ -164,6 +166,7 @@ impl RenewalRound {
         };
         self.inbox.read(|replies| match decide(replies) {
             Some(Decision::Granted) => Renewed::Since(self.sent),
+            Some(Decision::Busy) if is_paused(replies) => Renewed::Paused,
             Some(Decision::Busy) if !is_optional || replies.iter().any(was_forced) => {
                 Renewed::Taken
             }

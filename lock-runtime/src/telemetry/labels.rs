@@ -108,6 +108,7 @@ labels! {
         /// The lock vanished from the nodes, another client took it or claimed its database rows, or an operator released
         /// it by force.
         Taken = "taken",
+        Paused = "paused",
         /// The task that renews the lock has ended.
         RenewerGone = "renewer",
         ShutDown = "shutdown",

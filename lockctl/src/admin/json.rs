@@ -4,7 +4,7 @@ use std::fmt::{Debug, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lock_runtime::LockOwner;
-use lock_runtime::admin::{Inspection, Listing, LockStatus, ReceiptKind, Report};
+use lock_runtime::admin::{Inspection, Listing, LockStatus, ReceiptKind, Report, Run};
 use serde_json::{Value, json};
 
 const VERSION: u32 = 1;
@@ -49,8 +49,25 @@ fn holder(status: &LockStatus) -> (Option<&LockOwner>, Option<Duration>) {
         | LockStatus::Forced {
             owner, remaining, ..
         } => (Some(owner), *remaining),
+        LockStatus::Paused { remaining, .. } => (None, *remaining),
         _ => (None, None),
     }
+}
+
+fn unix_millis(time: SystemTime) -> Option<u64> {
+    time.duration_since(UNIX_EPOCH).ok().map(millis)
+}
+
+fn run(run: &Run) -> Value {
+    json!({
+        "due_ms": run.due.and_then(unix_millis),
+        "tick": run.tick,
+        "started_ms": unix_millis(run.started),
+        "age_ms": millis(run.age),
+        "duration_ms": run.duration.map(millis),
+        "holder": run.owner.label(),
+        "outcome": run.outcome.name(),
+    })
 }
 
 fn summary(lock: &Inspection, prefix: &str) -> Value {
@@ -78,9 +95,11 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             "holder": run.owner.label(),
             "tick": run.tick,
             "due_in_ms": run.due_in.map(millis),
-            "next_due_ms": run.next_due.and_then(|due| due.duration_since(UNIX_EPOCH).ok()).map(millis),
+            "next_due_ms": run.next_due.and_then(unix_millis),
             "next_due_passed": run.next_due.map(|due| due <= SystemTime::now()),
         })),
+        "runs": lock.runs.iter().map(run).collect::<Value>(),
+        "paused_nodes": lock.paused_nodes(),
         "run_requested_ms": lock.run_requested.map(millis),
         "receipt": lock.receipt.map(ReceiptKind::name),
         "result": lock.result.as_ref().map(|result| json!({

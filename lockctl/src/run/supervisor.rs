@@ -5,7 +5,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use lock_runtime::__private::give_outcome;
 use lock_runtime::Lease;
+use lock_runtime::admin::RunOutcome;
 use nix::sys::signal::Signal;
 use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{SignalKind, signal};
@@ -431,10 +433,13 @@ impl Supervisor {
             .max_hold
             .is_some_and(|limit| limit <= hold_after_renewal)
         {
+            give_outcome(lease, RunOutcome::ExceededMaxHold);
             "--max-hold is nearly over".to_owned()
         } else {
             "its lock was not renewed in time".to_owned()
         };
+        // The first outcome counts.
+        give_outcome(lease, RunOutcome::LostLock);
         Exit::new(LOST, format!("the command was stopped: {reason}"))
     }
 }

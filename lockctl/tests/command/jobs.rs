@@ -27,8 +27,8 @@ async fn invoices(locks: &LockManager, wait: Duration) -> Result<(), LockError> 
         .await
 }
 
-fn printed(page: &str) -> &str {
-    let start = page.find("lockctl run --key cron:invoices").unwrap();
+fn printed<'a>(page: &'a str, command: &str) -> &'a str {
+    let start = page.find(command).unwrap();
     page[start..].lines().next().unwrap()
 }
 
@@ -85,19 +85,17 @@ async fn a_paused_job_runs_after_the_pause_is_ended() {
     let site = Site::start(1);
     let locks = service(&site, SystemTime::now() - DAY);
     let runbook = include_str!("../../../deploy/runbook.md");
-    let command = printed(runbook.split_once("## Pause a job").unwrap().1);
-    let _pause = Peer::start(site.shell(&format!("exec {command}")));
-    eventually(DEADLINE, "the job is paused", || {
-        site.fleet.nodes_with("shop:cron:invoices") == 1
-    })
-    .await;
+    let section = runbook.split_once("## Pause a job").unwrap().1;
+    site.assert(printed(section, "lockctl pause cron:invoices"), 0);
     assert!(
         invoices(&locks, Duration::ZERO)
             .await
             .unwrap_err()
             .is_busy()
     );
-    site.assert("lockctl release cron:invoices --yes", 0);
+    // The pause ends one `max_ttl` after this.
+    let resume = printed(section, "lockctl resume cron:invoices");
+    site.assert(&format!("LOCK_MAX_TTL=6s {resume}"), 0);
     invoices(&locks, 4 * DEADLINE).await.unwrap();
 }
 
@@ -106,7 +104,7 @@ async fn a_moved_job_skips_the_run_that_its_old_scheduler_made() {
     let site = Site::start(1);
     let locks = service(&site, SystemTime::now() - Duration::from_secs(5));
     let page = include_str!("../../../docs/recipes/jobs.md");
-    site.assert(printed(page), 0);
+    site.assert(printed(page, "lockctl run --key cron:invoices"), 0);
     assert!(
         invoices(&locks, DEADLINE)
             .await

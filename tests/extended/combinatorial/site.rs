@@ -44,6 +44,7 @@ impl Site {
             ":fence",
             ":lock-waits",
             ":lock-record",
+            ":lock-runs",
             ":lock-result",
             ":lock-doubt",
         ];

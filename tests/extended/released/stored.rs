@@ -300,3 +300,34 @@ async fn a_request_for_a_run_and_the_record_of_a_cron_job_are_read() {
         (at(1_767_225_600), at(1_798_761_600))
     );
 }
+
+/// Format 11, and the pause.
+#[tokio::test]
+async fn recent_runs_and_a_pause_are_read_and_continued() {
+    use lock_runtime::admin::RunOutcome::{DidNotFinish, ExceededMaxHold, Succeeded};
+
+    let runs = "1 5e250627c4bb454ab05a377e81d7ec0c 1767225600000 1767225600000 1767225600318 600000 max_hold web-1 pid 7\n\
+                1 10af0158ef09e27678fd42a57ae11483 5 - 1767229200000 - running ";
+    let fleet = Fleet::start(3);
+    let locks = fleet.patient_manager().await;
+    store(&fleet, "{job}:lock-runs", runs, DAY_MS);
+    run_tick(&locks, 6).await.unwrap();
+    lock_tests::eventually_async(lock_tests::DEADLINE, "the run is added", || async {
+        let runs = locks.inspect("job").await.unwrap().runs;
+        runs.iter()
+            .map(|it| it.outcome)
+            .eq([Succeeded, DidNotFinish, ExceededMaxHold])
+    })
+    .await;
+    let first = locks.inspect("job").await.unwrap().runs.remove(2);
+    assert_eq!(
+        (first.owner.label(), first.duration),
+        (Some("web-1 pid 7"), Some(10 * MINUTE))
+    );
+
+    store(&fleet, "paused", "forced:paused", DAY_MS);
+    assert_eq!(
+        locks.inspect("paused").await.unwrap().status().name(),
+        "paused"
+    );
+}

@@ -103,6 +103,58 @@ async fn each_version_skips_the_ticks_that_the_other_has_run() {
 }
 
 #[tokio::test]
+async fn neither_version_starts_a_job_during_a_pause() {
+    let mut replicas = Replicas::start(Fleet::start(3), 0, &[]).await;
+    let names = [
+        replicas.start_another(use_release),
+        replicas.start_another(|_| {}),
+    ];
+    replicas.run("a job runs", |run| run.is_recorded).await;
+    let operator = replicas.fleet().patient_manager().await;
+    operator
+        .pause("job", Duration::from_hours(1))
+        .await
+        .unwrap();
+
+    let paused = lock_tests::replicas::now().as_secs();
+    let later = |replicas: &Replicas| {
+        replicas
+            .journal()
+            .0
+            .into_iter()
+            .filter(move |it| it.tick > paused)
+    };
+    eventually(DEADLINE, "each version skips two ticks", || {
+        let skips = |name: &str| {
+            later(&replicas)
+                .filter(|it| it.replica == name && it.what == "skips")
+                .count()
+        };
+        names.iter().all(|name| skips(name) >= 2)
+    })
+    .await;
+    assert!(
+        later(&replicas).all(|it| it.what != "begins"),
+        "{}",
+        replicas.journal()
+    );
+
+    // No lease is left, so the pause can end after this short `max_ttl`.
+    let impatient = replicas.fleet().builder().max_ttl(Duration::from_secs(2));
+    let impatient = impatient
+        .node_timeout(Duration::from_secs(1))
+        .build()
+        .unwrap();
+    eventually_async(DEADLINE, "it is resumed", || impatient.resume("job")).await;
+    replicas
+        .run("the job runs again", |run| {
+            run.tick > paused && run.is_recorded
+        })
+        .await;
+    replicas.journal().assert_documented(None);
+}
+
+#[tokio::test]
 async fn each_version_returns_and_clears_the_results_of_the_other() {
     let fleet = Fleet::start(3);
     let locks = fleet.patient_manager().await;

@@ -55,7 +55,8 @@ fn next(error: &LockError, key: LockKey) -> Option<LockError> {
 fn errors(key: &LockKey) -> Vec<String> {
     let key = || key.clone();
     let first = LockError::busy(&key(), Duration::ZERO, Vec::new());
-    let errors = std::iter::successors(Some(first), |error| next(error, key()));
+    let paused = first.clone().paused_if(true);
+    let errors = std::iter::successors(Some(first), |error| next(error, key())).chain([paused]);
     let of_releases = [
         ReleaseError::Expired { key: key() },
         ReleaseError::NotOwner {

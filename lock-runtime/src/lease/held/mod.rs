@@ -153,6 +153,14 @@ impl Held {
         Some(now.checked_add(left).unwrap_or(now))
     }
 
+    /// Returns why the lock was lost, also after the release.
+    pub(crate) fn loss(&self) -> Option<Loss> {
+        match self.tenure.expiry.end()? {
+            End::Lost(loss) => Some(loss),
+            End::Released => None,
+        }
+    }
+
     /// How long the lock has been held.
     pub(crate) fn age(&self) -> Duration {
         self.now().saturating_duration_since(self.acquired)

@@ -108,8 +108,8 @@ impl Held {
         let results: Vec<_> = rounds.iter().map(RenewalRound::result).collect();
         let is_renewed = results.iter().all(|it| matches!(it, Renewed::Since(_)));
         // Any other result was already recorded at the timeout.
-        let counts =
-            (is_renewed || results.contains(&Renewed::Taken)) && !self.peek_remaining().is_zero();
+        let is_lost = results.contains(&Renewed::Taken) || results.contains(&Renewed::Paused);
+        let counts = (is_renewed || is_lost) && !self.peek_remaining().is_zero();
         if counts {
             self.record_renewal(results);
         }
@@ -156,6 +156,7 @@ impl Held {
                 Renewed::Since(at) => sent = Some(sent.map_or(at, |sent| sent.min(at))),
                 Renewed::Unknown(votes) => failed = votes,
                 Renewed::Taken => self.lose(Loss::Taken),
+                Renewed::Paused => self.lose(Loss::Paused),
             }
         }
         let is_conclusive = failed.is_empty();

@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use super::is_tombstone_of;
 use crate::node::{
-    Answer, Fence, ForceReleaseRequest, Holder, LockOwner, NodeError, Ownership, Record,
-    StoredMark, StoredRecord, StoredResult,
+    Answer, Fence, ForceReleaseRequest, Holder, LockOwner, MAX_RUNS, NodeError, Ownership,
+    PauseChange, Record, Run, StoredMark, StoredRecord, StoredResult,
 };
-use crate::token::FORCED;
+use crate::token::{FORCED, PAUSE};
 use crate::util::time;
 
 #[derive(Default)]
@@ -33,10 +33,12 @@ impl State {
         })
     }
 
-    /// Whether the key has neither this owner's lock nor its tombstone.
+    /// Whether the key has neither this owner's lock, nor its tombstone, nor a pause.
     pub(super) fn lacks_lock_of(&self, Ownership { key, token, .. }: &Ownership) -> bool {
         let owner = self.locks.get(key);
-        !owner.is_some_and(|owner| token.is(&owner.0) || is_tombstone_of(owner, token))
+        !owner.is_some_and(|owner| {
+            token.is(&owner.0) || is_tombstone_of(owner, token) || owner.is_pause()
+        })
     }
 
     /// Replaces the lock's owner with a tombstone for at least the lock's remaining TTL. Returns the previous holder.
@@ -49,7 +51,7 @@ impl State {
         let Some(owner) = owner.or(request.refused.as_ref()) else {
             return Ok(None);
         };
-        let tombstone = if owner.was_forced() {
+        let tombstone = if owner.was_forced() || owner.is_pause() {
             owner.clone()
         } else {
             LockOwner([FORCED, &owner.0].concat().into())
@@ -62,6 +64,41 @@ impl State {
         };
         self.locks.set(&request.key, tombstone, remaining)?;
         Ok(before)
+    }
+
+    pub(super) fn pause(
+        &mut self,
+        key: &Arc<str>,
+        change: PauseChange,
+        time: Duration,
+    ) -> Result<Option<Holder>, NodeError> {
+        let is_paused = self.locks.get(key).is_some_and(LockOwner::is_pause);
+        let left = self.holder(key).and_then(|it| it.remaining);
+        let time = match (change, is_paused) {
+            (PauseChange::Set, true) => time,
+            (PauseChange::Set, false) => time.max(left.unwrap_or_default()),
+            (PauseChange::Shorten, true) => time.min(left.unwrap_or_default()),
+            (PauseChange::Shorten, false) => return Ok(self.holder(key)),
+        };
+        self.locks.set(key, LockOwner(PAUSE.into()), time)?;
+        Ok(self.holder(key))
+    }
+
+    pub(super) fn add_run(
+        &mut self,
+        key: &Arc<str>,
+        run: &Run,
+        ttl: Duration,
+    ) -> Result<(), NodeError> {
+        let mut runs = self
+            .locks
+            .get(key)
+            .map_or_default(|it| Run::read_all(&it.0));
+        runs.retain(|it| it.owner != run.owner);
+        runs.push(run.clone());
+        let kept = runs.iter().skip(runs.len().saturating_sub(MAX_RUNS));
+        let text = kept.map(Run::line).collect::<Vec<_>>().join("\n");
+        self.locks.set(key, LockOwner(text.as_bytes().into()), ttl)
     }
 
     pub(super) fn record(&self, key: &Arc<str>) -> Option<StoredRecord> {

@@ -11,6 +11,7 @@ pub(crate) mod reruns;
 pub(super) mod reserved_memory;
 pub(super) mod result;
 mod result_round;
+pub(super) mod runs;
 
 use super::replies::Reply;
 use crate::node::{Answer, StoredRecord, StoredResult, StoredValue};

@@ -2,7 +2,7 @@
 
 use crate::error::{LockError, Vote};
 use crate::node::{Answer, Lookup};
-use crate::quorum::replies::{Reply, count};
+use crate::quorum::replies::{Reply, count, is_paused};
 use crate::quorum::rules::votes::{Decision, majority};
 use crate::quorum::{AcquireRequest, Quorum};
 
@@ -44,7 +44,7 @@ pub(in crate::quorum) fn error(
         Err(error) => Some(Vote::from(error)),
     });
     if decision != Decision::NoQuorum {
-        return LockError::busy(&request.key, request.ttl, votes);
+        return LockError::busy(&request.key, request.ttl, votes).paused_if(is_paused(replies));
     }
     let nodes = replies.len();
     let may_fail = nodes - majority(nodes);

@@ -72,11 +72,13 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
 
-    let runbook = read(&repository("deploy/runbook.md")).replace("sleep 7200", "echo paused");
+    // The loop after a restore passes its arguments through a shell function.
+    let runbook = read(&repository("deploy/runbook.md")).replace(r#""$@"; }"#, "list --json");
     let lines = runbook.split("kubectl -n shop exec ").skip(1);
     let lines = lines.filter_map(|rest| rest.split(['\n', '`', '#']).next());
     let mut lines: BTreeSet<_> = lines.map(str::trim).collect();
     for (command, expected) in [
+        ("env -u", "cron:invoices"),
         ("lockctl check", "5 of 5 nodes vote"),
         ("lockctl list", "payments-0"),
         ("inspect order", "payments-0"),
@@ -88,7 +90,8 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("lockctl release", "taken from its holder"),
         ("invoices --yes", "runs again"),
         ("invoices --now", "within a minute"),
-        ("lockctl run", "paused"),
+        ("lockctl pause", "paused for 2h"),
+        ("lockctl resume", "resumed"),
         ("inspect checkout", "stored result:"),
         ("clear-result", "runs again"),
     ] {

@@ -29,7 +29,7 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
     assert_eq!(rows(&postgres), "0");
 
     let runbook = include_str!("../../../../deploy/runbook.md");
-    for line in block(runbook, "## After a database restore", "sh").lines() {
+    for line in block(runbook, "Then clear the job's own record", "sh").lines() {
         let (_, arguments) = line.split_once(" -- lockctl ").unwrap();
         let mut command = lockctl::command();
         command.args(arguments.split(' ')).envs([
@@ -48,4 +48,72 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
         count.fetch_one(&reader).await.unwrap() == 1
     };
     lock_tests::eventually_async(limit, "the job runs again", is_booked).await;
+}
+
+#[distributed_lock(key = "invoice:{tenant}", tick = month, wait = "20s", database = db, transaction = tx, max_hold = "30d")]
+async fn bill(db: &PgPool, tenant: &str, month: u64) -> Result<(), Error> {
+    book(tx, tenant, "invoice").await.map(drop)
+}
+
+/// Runs the printed loop with a `kubectl` that starts its command on this machine, as if in the pod.
+fn clear_inner_jobs(fleet: &Fleet, postgres: &Postgres, limit: &str) -> std::process::Output {
+    let runbook = include_str!("../../../../deploy/runbook.md");
+    let script = block(
+        runbook,
+        "**Clear the records of any inner jobs first**",
+        "sh",
+    );
+    let script = script.replace("invoice: --json", &format!("invoice: --json {limit}"));
+    let kubectl = r#"kubectl() { shift 5; "$@"; }"#;
+    let program = std::path::PathBuf::from(lockctl::command().get_program());
+    let path = format!(
+        "{}:{}",
+        program.parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+
+    let mut bash = std::process::Command::new("bash");
+    bash.args(["-c", &format!("{kubectl}\n{script}")]).envs([
+        ("PATH", path),
+        ("LOCK_NODES", fleet.lock_nodes()),
+        ("LOCK_ACCEPT", "no-prefix".into()),
+        ("LOCK_DATABASE", postgres.url()),
+        ("LOCK_NODE_TIMEOUT_MS", "5000".into()),
+    ]);
+    bash.output().unwrap()
+}
+
+#[tokio::test]
+async fn the_loop_bills_only_the_tenants_that_the_restore_has_undone() {
+    let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
+    let (postgres, db) = start().await;
+    let locks = fleet.patient_manager().await;
+    let tenants = ["before", "a b", "$(false); 'x' \"y\" \\ *", "two\nlines"];
+    let bill_all = async || {
+        for tenant in tenants {
+            locks.scope(bill(&db, tenant, 1)).await.unwrap();
+        }
+        rows(&postgres)
+    };
+    locks.scope(bill(&db, tenants[0], 1)).await.unwrap();
+    postgres.query(
+        "CREATE TABLE old_ledger AS TABLE ledger; CREATE TABLE old_claims AS TABLE lock_claims_v1",
+    );
+    assert_eq!(bill_all().await, "4");
+    postgres.query(
+        "TRUNCATE ledger, lock_claims_v1; INSERT INTO ledger TABLE old_ledger; INSERT INTO lock_claims_v1 TABLE old_claims",
+    );
+    assert_eq!(bill_all().await, "1");
+
+    let truncated = clear_inner_jobs(&fleet, &postgres, "--limit 2");
+    let message = String::from_utf8_lossy(&truncated.stderr);
+    assert!(
+        !truncated.status.success() && message.contains("--limit"),
+        "{truncated:?}"
+    );
+    assert_eq!(bill_all().await, "1");
+
+    let cleared = clear_inner_jobs(&fleet, &postgres, "");
+    assert!(cleared.status.success(), "{cleared:?}");
+    assert_eq!(bill_all().await, "4");
 }

@@ -271,7 +271,14 @@ impl Scenario {
         let continued = continued.on_lost(OnLost::Continue).run(async |lease| {
             lease.lost().await;
         });
-        let (renewed, taken, stopped, continued) = tokio::join!(renewed, taken, stopped, continued);
+        let paused = request(locks, "paused", SHORT).run(async |_| {
+            let paused = locks.pause(key("paused"), LONG).await;
+            paused.expect("the nodes respond");
+            std::future::pending::<()>().await;
+        });
+        let (renewed, taken, stopped, continued, paused) =
+            tokio::join!(renewed, taken, stopped, continued, paused);
+        paused.expect_err("the lock is paused");
         renewed.expect("the lock is renewed");
         let taken = taken.expect_err("the lock was taken");
         assert!(taken.to_string().contains("another client"), "{taken}");

@@ -61,6 +61,31 @@ async fn locks_are_acquired_renewed_and_released_on_every_server() {
     cluster.assert_no_keys("k?").await;
 }
 
+#[tokio::test]
+async fn jobs_with_unusual_keys_keep_their_runs_and_can_be_paused() {
+    let cluster = Cluster::start().await;
+    let locks = cluster.manager().await;
+    // `a` and `{a}` share their record and their runs, so each key gets a later tick.
+    for (tick, key) in (1..).zip(UNUSUAL_KEYS) {
+        let job = |tick| locks.lock(key).ttl(TTL).tick(tick).run(async |_| ());
+        job(tick).await.expect("free");
+        lock_tests::eventually_async(DEADLINE, "the run is written", || async {
+            let runs = locks.inspect(key).await.expect("a valid key").runs;
+            runs.iter().any(|run| run.tick == Some(tick))
+        })
+        .await;
+        locks.pause(key, DEADLINE * 100).await.expect("a majority");
+        assert_matches!(
+            job(tick + 1).await,
+            Err(LockError::Busy {
+                is_paused: true,
+                ..
+            }),
+            "{key}"
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unusual_keys_have_fencing_tokens_and_wake_waiting_calls() {
     let cluster = Cluster::start().await;

@@ -15,7 +15,7 @@ use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
-    Content, Fence, Kind, Order, Record, RecordValidity, StoredRecord, StoredResult,
+    Content, Fence, Kind, Order, PauseChange, Record, RecordValidity, StoredRecord, StoredResult,
 };
 
 const KEY: &str = "k";
@@ -143,32 +143,51 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Sends `action`, or a forced release if it is `None`. Returns the response and the node's resulting state, with their
+#[derive(Clone, Debug)]
+enum Request {
+    Call(Action),
+    /// A forced release, or a change to the pause.
+    Operator(Option<PauseChange>, Duration),
+}
+
+fn request() -> impl Strategy<Value = Request> {
+    let pause = option::of(select(&[PauseChange::Set, PauseChange::Shorten]));
+    prop_oneof![
+        9 => action().prop_map(Request::Call),
+        1 => (pause, hours()).prop_map(|(pause, keep)| Request::Operator(pause, keep)),
+    ]
+}
+
+/// Sends `request`. Returns the response and the node's resulting state, with their
 /// times rounded for comparison, and whether the node reported a missing lock.
 async fn step(
     node: Arc<dyn Node>,
     owner: &Arc<Ownership>,
-    action: Option<Action>,
+    request: Request,
 ) -> (Option<Result<Answer, NodeError>>, KeyState, bool) {
     let deadline = Deadline::within(HOUR);
     let mut answer = None;
     let mut is_missing = false;
-    if let Some(action) = action {
-        let response;
-        (response, is_missing) =
-            ask_if_missing(&*node, &NodeCommand::new(owner, action, deadline)).await;
-        answer = Some(response);
-    } else {
-        let request = ForceReleaseRequest {
-            key: KEY.into(),
-            keep: HOUR,
-            refused: None,
-            deadline,
-        };
-        Arc::clone(&node)
-            .force_release(Arc::new(request))
-            .await
-            .expect("the node answers");
+    match request {
+        Request::Call(action) => {
+            let response;
+            (response, is_missing) =
+                ask_if_missing(&*node, &NodeCommand::new(owner, action, deadline)).await;
+            answer = Some(response);
+        }
+        Request::Operator(pause, keep) => {
+            let request = ForceReleaseRequest {
+                key: KEY.into(),
+                keep,
+                refused: None,
+                pause,
+                deadline,
+            };
+            Arc::clone(&node)
+                .force_release(Arc::new(request))
+                .await
+                .expect("the node answers");
+        }
     }
     let round = |time: &mut Duration| *time = rounded(*time);
     match &mut answer {
@@ -224,7 +243,7 @@ fn start() -> (RedisServer, Runtime, Arc<RedisNode>, TestRunner) {
     let endpoint = Endpoint::Server(Address::Tcp("127.0.0.1".into(), server.port()));
     let redis = runtime.block_on(async { node(endpoint, RedisConnectionInfo::default()) });
     let config = Config {
-        cases: 150,
+        cases: 200,
         max_shrink_iters: 300,
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
@@ -236,15 +255,15 @@ fn start() -> (RedisServer, Runtime, Arc<RedisNode>, TestRunner) {
 #[test]
 fn both_answer_and_store_the_same() {
     let (server, runtime, redis, mut runner) = start();
-    let steps = vec((0..2_usize, option::weighted(0.95, action())), 1..20);
+    let steps = vec((0..2_usize, request()), 1..20);
     let result = runner.run(&steps, |steps| {
         server.flush();
         let memory = Arc::new(MemoryNode::new());
         let owners = [owner(KEY), owner(KEY)];
-        for (caller, action) in steps {
-            let real = runtime.block_on(step(redis.clone(), &owners[caller], action.clone()));
+        for (caller, request) in steps {
+            let real = runtime.block_on(step(redis.clone(), &owners[caller], request.clone()));
             prop_assert_eq!(
-                runtime.block_on(step(memory.clone(), &owners[caller], action)),
+                runtime.block_on(step(memory.clone(), &owners[caller], request)),
                 real
             );
             let fence = keys::fence(KEY);
@@ -292,7 +311,8 @@ fn the_script_and_the_client_read_the_same_records() {
             }),
             lookup: Some(Lookup::Job(job)),
         };
-        let (answer, state, _) = runtime.block_on(step(redis.clone(), &owner(KEY), Some(action)));
+        let (answer, state, _) =
+            runtime.block_on(step(redis.clone(), &owner(KEY), Request::Call(action)));
         let is_unreadable = Record::read(text.as_bytes()).is_err();
         prop_assert_eq!(answer == Some(Ok(Answer::Unreadable)), is_unreadable);
         prop_assert_eq!(state.is_unreadable, is_unreadable);

@@ -56,10 +56,12 @@ scripts! {
     ACQUIRE_FENCED = "acquire_fenced.lua" with "keys", "take";
     ACQUIRE_JOB = "acquire_job.lua" with "keys", "take", "record";
     ACQUIRE_RESULT = "acquire_result.lua" with "keys", "take", "result";
+    ADD_RUN = "add_run.lua";
     FORCE_RELEASE = "force_release.lua" with "keys";
     MARK = "mark.lua" with "keys", "result";
     NATIVE_RELEASE = "native_release.lua";
     NOTHING = "nothing.lua";
+    PAUSE = "pause.lua" with "keys";
     RAISE_FENCE = "raise_fence.lua" with "keys", "rewrite";
     REGISTER_WAITER = "register_waiter.lua";
     RELEASE = "release.lua";

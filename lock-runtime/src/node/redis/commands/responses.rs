@@ -4,7 +4,7 @@ use redis::Value;
 
 use crate::node::redis::unexpected::not_redis;
 use crate::node::{Answer, NodeError, Token};
-use crate::token::FORCED;
+use crate::token::{FORCED, PAUSE};
 
 /// What a script adds to a numeric response that would not show a missing lock by itself.
 const MISSING: i64 = 8;
@@ -15,10 +15,11 @@ pub(in crate::node::redis) const RENEWED: i64 = 1;
 /// The response of `renew.lua` if it has taken the lock again, because it was free.
 pub(in crate::node::redis) const RESTORED: i64 = RENEWED + MISSING;
 
-/// Whether the response to a renewal shows that the server had neither the caller's lock nor its tombstone.
+/// Whether the response to a renewal shows that the server had neither the caller's lock, nor its tombstone, nor a pause.
 pub(in crate::node::redis) fn renewal_missed_lock(response: &Value, token: &Token) -> bool {
     match response {
         Value::Int(code) => *code >= MISSING,
+        Value::BulkString(owner) if owner == PAUSE => false,
         Value::BulkString(owner) => !token.is(owner.strip_prefix(FORCED).unwrap_or(owner)),
         _ => false,
     }

@@ -1,10 +1,12 @@
--- Releases the lock if the caller owns it, or owned it until a forced release.
+-- Releases the lock if the caller owns it, or owned it until a forced release. A pause stays, and counts as released.
 -- Returns 0 if not, 1 if it is released, and 2 if other processes wait for it.
 -- KEYS[1] lock, ARGV[1] owner token, ARGV[2] milliseconds for which the lock stays (0 or nothing for none),
 -- KEYS[2] or ARGV[3] the list of waiters, or nothing
 local lock_key, caller, keep = KEYS[1], ARGV[1], ARGV[2]
 local owner = redis.call('GET', lock_key)
-if owner ~= caller then
+if owner == 'forced:paused' then
+  return 1
+elseif owner ~= caller then
   return owner == 'forced:' .. caller and redis.call('DEL', lock_key) or 0
 end
 if keep and keep ~= '0' then

@@ -1,0 +1,17 @@
+-- Pauses a lock or ends its pause, for an operator. Returns the key's value or nil, and its TTL in milliseconds.
+-- ARGV[1] milliseconds until the pause ends, ARGV[2] '1' to shorten an existing pause, instead of writing one
+local PAUSE = 'forced:paused'
+local lock_key, millis = KEYS[1], tonumber(ARGV[1])
+-- This fails for a value of another type, which is no lock and must stay.
+local owner = redis.call('GET', lock_key)
+if ARGV[2] ~= '1' then
+  -- A holder's lease can be longer than the `max_ttl` that the operator has configured.
+  local lease = owner ~= PAUSE and redis.call('PTTL', lock_key) or 0
+  force_set(lock_key, PAUSE, math.max(millis, lease))
+elseif owner == PAUSE then
+  local remaining = redis.call('PTTL', lock_key)
+  if remaining < 0 or remaining > millis then
+    redis.call('PEXPIRE', lock_key, millis)
+  end
+end
+return {redis.call('GET', lock_key), redis.call('PTTL', lock_key)}

@@ -1,0 +1,293 @@
+//! Each job keeps its last ten runs, with their outcomes.
+
+use lock_runtime::admin::RunOutcome::{self, *};
+use lock_runtime::{LockError, LockManager, LockRequest, Once};
+use lock_tests::{DEADLINE, Fleet, RedisServer, eventually, eventually_async, logs};
+use std::cell::OnceCell;
+use std::future::pending;
+use std::time::{Duration, UNIX_EPOCH};
+
+const KEY: &str = "{job}:lock-runs";
+const TTL: Duration = Duration::from_secs(30);
+const HOUR: Duration = Duration::from_hours(1);
+
+pub(super) fn listable(nodes: usize) -> Fleet {
+    Fleet::of((0..nodes).map(|_| RedisServer::options().also_permitted("+scan")))
+}
+
+fn job(locks: &LockManager, tick: u64) -> LockRequest<Once> {
+    locks.lock("job").ttl(TTL).wait(DEADLINE).tick(tick)
+}
+
+async fn fail(locks: &LockManager, tick: u64) {
+    let failed = job(locks, tick).run(async |_| Err::<(), _>("a secret"));
+    failed.await.unwrap().unwrap_err();
+}
+
+pub(super) async fn outcomes(locks: &LockManager) -> Vec<RunOutcome> {
+    let runs = locks.inspect("job").await.unwrap().runs;
+    runs.iter().map(|run| run.outcome).collect()
+}
+
+/// The writes are in the background.
+pub(super) async fn assert_outcomes(locks: &LockManager, expected: &[RunOutcome]) {
+    eventually_async(DEADLINE, "the runs are written", || async {
+        let found = outcomes(locks).await;
+        (found == expected)
+            .then_some(())
+            .ok_or(format!("{found:?}"))
+    })
+    .await;
+}
+
+async fn row(locks: &LockManager) -> String {
+    locks.list("job", 10).await.unwrap().to_string()
+}
+
+/// Each replica makes some of the runs.
+async fn each_outcome_appears(replicas: [LockManager; 3]) {
+    let [one, two, three] = &replicas;
+    let mut expected = Vec::new();
+    let mut check = async |outcome| {
+        expected.insert(0, outcome);
+        assert_outcomes(one, &expected).await;
+    };
+
+    fail(one, 1).await;
+    check(Failed).await;
+
+    let panicked = tokio::spawn(job(two, 1).run::<_, _>(async |_| -> () { panic!("a bug") }));
+    panicked.await.unwrap_err();
+    check(Panicked).await;
+
+    let short = Duration::from_secs(2);
+    let limited = job(three, 1).ttl(short).max_hold(short);
+    limited
+        .run(async |_| pending::<()>().await)
+        .await
+        .unwrap_err();
+    check(ExceededMaxHold).await;
+
+    let forced = job(one, 1).run(async |lease| {
+        assert!(two.force_release("job").await.unwrap().is_complete());
+        while lease.extend().await.is_ok() {}
+        pending::<()>().await;
+    });
+    forced.await.unwrap_err();
+    check(LostLock).await;
+
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let cancelled = tokio::spawn(job(two, 1).run(async |_| {
+        started.send(()).unwrap();
+        pending::<()>().await;
+    }));
+    has_started.await.unwrap();
+    assert_outcomes(one, &[Running, LostLock, ExceededMaxHold, Panicked, Failed]).await;
+    let listed = row(one).await;
+    assert!(
+        listed.contains("no success recorded; 4 failed runs, the latest started"),
+        "{listed}"
+    );
+    assert!(listed.contains("lost its lock; running for"), "{listed}");
+    cancelled.abort();
+    check(Stopped).await;
+
+    job(three, 1).run(async |_| ()).await.unwrap();
+    check(Succeeded).await;
+    assert!(!row(one).await.contains("failed"));
+
+    let skipped = job(one, 1).run(async |_| ()).await;
+    assert!(skipped.unwrap_err().is_already_done());
+    fail(two, 2).await;
+    check(Failed).await;
+    let listed = row(one).await;
+    assert!(
+        listed.contains("for tick 1") && listed.contains("; 1 failed run,"),
+        "{listed}"
+    );
+}
+
+async fn on_servers(nodes: usize) {
+    let fleet = listable(nodes);
+    let replica = || fleet.patient_manager();
+    each_outcome_appears([replica().await, replica().await, replica().await]).await;
+    let values = fleet.values(KEY).into_iter().flatten();
+    assert!(values.clone().count() > 0 && !values.collect::<String>().contains("secret"));
+}
+
+#[tokio::test]
+async fn each_outcome_appears_on_one_node() {
+    on_servers(1).await;
+}
+
+#[tokio::test]
+async fn each_outcome_appears_on_five_nodes() {
+    on_servers(5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_outcome_appears_in_memory() {
+    let locks = LockManager::in_memory();
+    each_outcome_appears([locks.clone(), locks.clone(), locks]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_has_its_due_time_start_and_duration() {
+    let due = UNIX_EPOCH + 500_000 * HOUR;
+    let late = Duration::from_secs(90);
+    let locks = LockManager::in_memory_at(due + late);
+    let hourly = locks.lock("job").ttl(TTL).cron("0 * * * *");
+    let ran = hourly.run(async |_| tokio::time::sleep(late * 2).await);
+    ran.await.unwrap();
+
+    let lock = locks.inspect("job").await.unwrap();
+    let [run] = &lock.runs[..] else {
+        panic!("{lock}")
+    };
+    assert_eq!((run.due, run.started), (Some(due), due + late));
+    assert_eq!((run.duration, run.age), (Some(late * 2), late * 2));
+    let cells = "2027-01-15T08:00:00Z  2027-01-15T08:01:30Z  3m";
+    assert!(lock.to_string().contains(cells), "{lock}");
+}
+
+#[tokio::test]
+async fn a_job_keeps_ten_runs_that_expire_like_its_record() {
+    let fleet = listable(1);
+    let label = "x".repeat(128);
+    let locks = lock_tests::patient_builder().nodes(&fleet.lock_nodes());
+    let locks = locks.holder_label(&label).build().unwrap();
+    for locks in [LockManager::in_memory(), locks.clone()] {
+        for tick in 1..=12 {
+            fail(&locks, tick).await;
+        }
+        eventually_async(DEADLINE, "the last run is written", || async {
+            let runs = locks.inspect("job").await.unwrap().runs;
+            let ticks = runs.iter().filter(|it| it.outcome == Failed);
+            ticks.map(|it| it.tick.unwrap()).eq((3..=12).rev())
+        })
+        .await;
+        assert!(row(&locks).await.contains("at least 10 failed runs"));
+    }
+
+    let runs = locks.inspect("job").await.unwrap().runs;
+    assert_eq!(runs[0].owner.label(), Some(&*label));
+    let value = fleet.values(KEY)[0].clone().unwrap();
+    assert!(
+        value.lines().count() == 10 && value.len() <= 4096,
+        "{value}"
+    );
+    let days = fleet.servers()[0].pttl(KEY) / 1000 / 3600 / 24;
+    assert_eq!(days, 7, "just below the eight days of a tick's record");
+}
+
+#[tokio::test]
+async fn a_run_costs_two_requests_and_a_skipped_or_inner_job_none() {
+    let fleet = listable(1);
+    let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+    server.set_config("slowlog-log-slower-than", "0");
+    let outer =
+        job(&locks, 1).run(async |_| locks.lock("inner").ttl(TTL).tick(1).run(async |_| ()).await);
+    outer.await.unwrap().unwrap();
+    for _ in 0..5 {
+        job(&locks, 1).run(async |_| ()).await.unwrap_err();
+    }
+    locks.shutdown(DEADLINE).await;
+
+    assert_eq!(server.keys("*:lock-runs"), [KEY]);
+    assert!(fleet.values(KEY)[0].as_ref().unwrap().contains("succeeded"));
+    let commands: Vec<(u64, u64, u64, Vec<String>, String, String)> =
+        server.command(&["SLOWLOG", "GET", "1000"]);
+    let requests = commands
+        .iter()
+        .map(|entry| &entry.3)
+        .filter(|it| it[0].starts_with("EVAL"));
+    assert_eq!(
+        requests.filter(|it| it.contains(&KEY.to_owned())).count(),
+        2
+    );
+}
+
+/// If each batch of writes waited for the silent node, this would take several timeouts.
+#[tokio::test]
+async fn a_silent_node_does_not_hold_back_the_runs_of_many_jobs() {
+    let fleet = Fleet::start(3);
+    let locks = fleet
+        .builder()
+        .max_ttl(HOUR)
+        .node_timeout(Duration::from_secs(10))
+        .build()
+        .unwrap();
+    lock_tests::ready(&locks).await;
+    fleet.servers()[0].pause();
+    for number in 0..200 {
+        let job = locks.lock(format!("job:{number}")).ttl(HOUR).tick(1);
+        job.run(async |_| ()).await.unwrap();
+    }
+    eventually(DEADLINE, "the last run is written", || {
+        let runs = fleet.servers()[1].get("{job:199}:lock-runs");
+        runs.is_some_and(|it| it.contains("succeeded"))
+    })
+    .await;
+    fleet.servers()[0].resume();
+}
+
+#[tokio::test]
+async fn readers_merge_the_nodes() {
+    let fleet = listable(3);
+    let locks = fleet.patient_manager().await;
+    let line = |id: u8, start: u8, end| format!("1 {id:032} {id} - {start} {end} web {id}");
+    let values = [
+        [line(1, 10, "- running"), line(2, 20, "5 panicked")].join("\n"),
+        [line(1, 10, "5 failed"), line(3, 30, "- running")].join("\n"),
+        line(2, 20, "- running"),
+    ];
+    for (server, value) in fleet.servers().iter().zip(values) {
+        server.command::<()>(&["SET", KEY, &value, "EX", "600"]);
+    }
+    assert_eq!(outcomes(&locks).await, [DidNotFinish, Panicked, Failed]);
+    assert!(row(&locks).await.contains("on web 3: did not finish"));
+}
+
+#[tokio::test]
+async fn a_run_that_cannot_be_written_succeeds_without_a_warning() {
+    let faults: [fn(&RedisServer); 4] = [
+        |server| server.command(&["SET", KEY, "2 a later version", "EX", "600"]),
+        |server| _ = server.command::<u8>(&["LPUSH", KEY, "another type"]),
+        |server| {
+            let keys = "ACL SETUSER shop resetkeys ~job ~lock-runtime:* ~{job}:fence ~{job}:lock-record ~{job}:lock-waits";
+            server.command::<()>(&keys.split(' ').collect::<Vec<_>>());
+        },
+        |server| server.command(&["CONFIG", "SET", "maxmemory", "1"]),
+    ];
+    logs::capture();
+    for fault in faults {
+        let fleet = listable(1);
+        let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+        let stored = || server.command::<Option<Vec<u8>>>(&["DUMP", KEY]);
+        let before = OnceCell::new();
+        let ran = job(&locks, 1).run(async |_| {
+            eventually(DEADLINE, "the start is written", || stored().is_some()).await;
+            server.command::<u8>(&["DEL", KEY]);
+            fault(server);
+            before.set((logs::captured().len(), stored())).unwrap();
+        });
+        ran.await.unwrap();
+        // This run's start cannot be written either. A full server refuses its lock.
+        if server.config("maxmemory") == "0" {
+            job(&locks, 2).run(async |_| ()).await.unwrap();
+        }
+        assert_eq!(locks.shutdown(DEADLINE).await.left, 0);
+
+        let (logged, value) = before.get().unwrap();
+        let log = logs::captured().split_off(*logged);
+        assert!(log.lines().all(|line| line.contains("DEBUG")), "{log}");
+        assert_eq!(stored(), *value);
+        server.command::<()>(&["ACL", "LOG", "RESET"]);
+    }
+}
+
+#[tokio::test]
+async fn the_key_of_the_runs_is_reserved() {
+    let refused = LockManager::in_memory().lock(KEY).acquire().await;
+    std::assert_matches!(refused, Err(LockError::InvalidKey { .. }));
+}
