@@ -2,9 +2,10 @@
 
 use crate::analysis::{CONTINUED, FAULTS, Findings, KILLED, analyze, fault_note};
 use crate::settings::{
-    BACKGROUND_PREFIX, CLIENTS, CLOCK_OFFSETS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS, MAX_TTL,
-    NODES, Plan,
+    BACKGROUND_PREFIX, CLIENTS, CLOCK_OFFSETS, KEYS, MAX_FAILING_CLIENTS, MAX_FAILING_SERVERS,
+    MAX_TTL, NODE_TIMEOUT, NODES, Plan, Workload,
 };
+use lock_runtime::LockManager;
 use lock_tests::fleet::{MARKER, voting_incarnation};
 use lock_tests::processes::Peer;
 use lock_tests::recorder::Inside;
@@ -92,6 +93,9 @@ pub(crate) async fn run(time: Duration, record: Recorder, plan: Plan) -> Outcome
         for _ in 0..MAX_FAILING_CLIENTS {
             tasks.spawn(Arc::clone(&run).fail_clients());
         }
+    }
+    if workload == Workload::Locks {
+        tasks.spawn(Arc::clone(&run).pause_locks());
     }
     tasks.spawn(Arc::clone(&run).show_progress());
     while let Some(ended) = tasks.join_next().await {
@@ -205,6 +209,26 @@ impl Run {
             run_id.is_some() && voting_incarnation(server) == run_id
         })
         .await;
+    }
+
+    /// Pauses and resumes locks at random moments. Either command can reach only some of the servers.
+    async fn pause_locks(self: Arc<Self>) {
+        let operator = LockManager::builder()
+            .prefix("")
+            .nodes(&self.fleet.lock_nodes());
+        let operator = operator.max_ttl(MAX_TTL).node_timeout(NODE_TIMEOUT).build();
+        let operator = operator.expect("the nodes are valid");
+        while self.sleep_random(200.0..4000.0).await {
+            let key = KEYS[fastrand::usize(..KEYS.len())];
+            let time = MAX_TTL.mul_f64(1.5 * fastrand::f64());
+            if operator.pause(key, time).await.is_ok() {
+                self.record_fault("lock paused", key);
+            }
+            self.sleep_random(1.0..1000.0).await;
+            if fastrand::bool() && operator.resume(key).await.is_ok() {
+                self.record_fault("lock resumed", key);
+            }
+        }
     }
 
     async fn fail_clients(self: Arc<Self>) {
