@@ -312,6 +312,32 @@ async fn a_paused_key_cannot_be_taken_released_or_cleared() {
     assert!(permit().await.unwrap_err().is_busy());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_job_inside_a_leader_and_another_lock_stops_when_any_of_them_is_paused() {
+    for key in ["leader", "outer", "job"] {
+        let (locks, bodies) = (LockManager::in_memory(), Arc::<Bodies>::default());
+        let (outer, job) = (
+            locks.lock("outer").ttl(TTL),
+            locks.lock("job").ttl(TTL).tick(1),
+        );
+        let counted = bodies.clone();
+        tokio::spawn(locks.lead("leader").ttl(TTL).run(move |_| {
+            let (outer, job, bodies) = (outer.clone(), job.clone(), counted.clone());
+            async move {
+                drop(outer.run(|_| job.run(|_| bodies.hang())).await);
+                pending::<()>().await;
+            }
+        }));
+        sleep(SECOND).await;
+        assert_eq!(bodies.counts(), (1, 1));
+
+        locks.pause(key, HOUR).await.unwrap();
+        sleep(TTL).await;
+        assert_eq!(bodies.counts(), (1, 0), "{key}");
+        assert_outcomes(&locks, &[RunOutcome::Stopped]).await;
+    }
+}
+
 mod stress {
     use super::*;
 
