@@ -119,6 +119,9 @@ static SQLITE_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
     }
 });
 
+pub(super) static MARK_EARLY_END: LazyLock<String> =
+    LazyLock::new(|| expand(include_str!("sql/sqlite/mark_early_end.sql"), &[SQLITE_NOW]));
+
 static LOWER_LOCK_TIMEOUT: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/postgres/lower_lock_timeout.sql"), &[]));
 

@@ -83,14 +83,48 @@ async fn the_mark_replaces_no_result() {
     assert!(!call(&db, "pay", "SELECT 1", true).await.unwrap());
 }
 
-#[tokio::test]
-async fn a_rollback_by_sqlite_leaves_no_doubt() {
+async fn sqlite() -> (tempfile::TempDir, sqlx::AnyPool) {
     let directory = tempfile::tempdir().unwrap();
-    let db = any(&format!(
-        "sqlite://{}/db?mode=rwc",
-        directory.path().display()
-    ))
-    .await;
+    let url = format!("sqlite://{}/db?mode=rwc", directory.path().display());
+    let db = any(&url).await;
+    let ledger = sqlx::query("CREATE TABLE ledger (id INTEGER PRIMARY KEY)");
+    ledger.execute(&db).await.unwrap();
+    (directory, db)
+}
+
+#[tokio::test]
+async fn a_commit_after_an_early_end_leaves_a_doubt_on_sqlite() {
+    let (_directory, db) = sqlite().await;
+    let bodies = [
+        ("ROLLBACK; INSERT INTO ledger DEFAULT VALUES", true, true),
+        ("ROLLBACK; INSERT INTO ledger DEFAULT VALUES", false, true),
+        ("INSERT INTO ledger DEFAULT VALUES; COMMIT", false, true),
+        ("INSERT INTO ledger DEFAULT VALUES", false, false),
+        ("DELETE FROM lock_claims_v1", true, false),
+    ];
+    for (sql, succeeds, leaves_doubt) in bodies {
+        let key = format!("{sql} {succeeds}");
+        let first = call(&db, &key, sql, succeeds).await;
+        assert!(!first.unwrap_or(false), "{key}");
+        match call(&db, &key, "SELECT 1", true).await {
+            Err(LockError::InDoubt { .. }) if leaves_doubt => {}
+            Ok(true) if !leaves_doubt => {}
+            retry => panic!("{key}: {retry:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_mark_replaces_no_result_on_sqlite() {
+    let (_directory, db) = sqlite().await;
+    let other_call = "COMMIT; UPDATE lock_claims_v1 SET receipt = CAST('1 result - null' AS BLOB), receipt_ends_ms = expires_ms";
+    assert!(!call(&db, "pay", other_call, false).await.unwrap());
+    assert!(!call(&db, "pay", "SELECT 1", true).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_rollback_by_sqlite_leaves_a_doubt_only_if_the_body_ignores_it() {
+    let (_directory, db) = sqlite().await;
     let refused = "INSERT OR ROLLBACK INTO lock_claims_v1 SELECT * FROM lock_claims_v1";
     assert!(!call(&db, "pay", refused, false).await.unwrap());
     assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
@@ -100,7 +134,9 @@ async fn a_rollback_by_sqlite_leaves_no_doubt() {
     expire.execute(&db).await.unwrap();
     let error = call(&db, "pay", refused, true).await.unwrap_err();
     assert_matches!(error, LockError::Lost { .. });
-    assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
+    assert!(error.to_string().contains("ended early"), "{error}");
+    let retry = call(&db, "pay", "SELECT 1", true).await;
+    assert_matches!(retry, Err(LockError::InDoubt { .. }));
 }
 
 #[tokio::test]

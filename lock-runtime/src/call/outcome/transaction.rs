@@ -167,7 +167,7 @@ impl<S: Session> Store for Transaction<S> {
 
     async fn undo(mut self, lease: &LeaseInner) {
         if let Ok(mut session) = self.session.try_recv() {
-            roll_back(lease, &mut session).await;
+            roll_back(lease, &mut session, false).await;
         }
     }
 }

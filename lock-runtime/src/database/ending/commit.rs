@@ -120,7 +120,8 @@ async fn roll_back_after(
     lease: &LeaseInner,
     session: &mut impl Session,
 ) -> LockError {
-    match roll_back(lease, session).await {
+    let has_lost_claim = matches!(error, LockError::Lost { .. });
+    match roll_back(lease, session, has_lost_claim).await {
         Rollback::NotCommitted => error,
         Rollback::EndedEarly => lease.lost(ENDED_EARLY_REASON),
     }
@@ -134,8 +135,20 @@ pub(crate) enum Rollback {
 }
 
 /// Rolls back the body's transaction. If that has ended early, tries to write an in-doubt marker instead.
-pub(crate) async fn roll_back(lease: &LeaseInner, session: &mut impl Session) -> Rollback {
+/// `has_lost_claim` says that the body has succeeded, but its claim was gone at the end.
+pub(crate) async fn roll_back(
+    lease: &LeaseInner,
+    session: &mut impl Session,
+    has_lost_claim: bool,
+) -> Rollback {
     let limits = Limits::of(lease.context(), &lease.plan);
+    if session.dialect() == Dialect::Sqlite && lease.plan.stored().is_some() {
+        let has_ended = early_end::mark_and_roll_back(session, lease, has_lost_claim);
+        return match limits.with_timeout(has_ended).await {
+            Ok(Ok(true)) => Rollback::EndedEarly,
+            _ => Rollback::NotCommitted,
+        };
+    }
     let rolled_back = match early_end::has_ended_early(session, lease).await {
         Ok(true) => {
             early_end::mark_in_doubt(session, lease).await;

@@ -6,15 +6,18 @@ use std::time::Duration;
 use super::standby;
 use crate::database::limits::{Limits, discard_on_timeout};
 use crate::database::receipt::{Mark, Stored, split_number};
-use crate::database::statements::PROBE_TRANSACTION;
+use crate::database::statements::{MARK_EARLY_END, PROBE_TRANSACTION};
 use crate::database::{DatabaseError, Dialect, Session};
 use crate::lease::{LeaseInner, no_return};
+use crate::options::Plan;
 use crate::telemetry::{CALL_LINES, log};
+
+const REASON: &str = "the function has ended its transaction early";
 
 /// Returns whether a body with `remember` has definitely ended its PostgreSQL transaction.
 ///
 /// Only a "no active transaction" error proves this, since a failed statement or `RESET ALL` leaves the transaction
-/// open. SQLite is not checked, because it also ends a transaction by itself after some errors.
+/// open.
 pub(super) async fn has_ended_early(
     session: &mut impl Session,
     lease: &LeaseInner,
@@ -48,7 +51,7 @@ pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner
     let marked = limits.with_timeout(write_mark(session, lease)).await;
     let name = lease.name();
     match discard_on_timeout(marked, session) {
-        Ok(()) => no_return::report_doubt(lease, "the function has ended its transaction early"),
+        Ok(()) => no_return::report_doubt(lease, REASON),
         Err(error) => {
             if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
                 log!(error, name, %error, left_out, "transaction ended early, and a retry may repeat its work");
@@ -71,12 +74,7 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
     if let Some((now, found)) = response.as_deref().and_then(split_number)
         && Stored::parse(found).is_none()
     {
-        let mark = Mark {
-            request_hash: plan.request_hash().map(Box::from),
-            age: Duration::ZERO,
-            left: plan.result_ttl(),
-            owner: None,
-        };
+        let mark = new_mark(plan);
         let text = mark.encode();
         let expiry = (u128::from(now) + mark.left.as_millis()).to_string();
         let parameters = [&text, expiry.as_bytes(), key.as_bytes()];
@@ -85,4 +83,44 @@ async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<()
             .await?;
     }
     standby::commit(session).await
+}
+
+/// Rolls back the SQLite transaction of a body with `remember`, and returns whether it had ended early.
+///
+/// SQLite has no statement that tests for an open transaction without opening one. So this writes the marker first,
+/// and the rollback removes it again if the transaction is still open.
+pub(super) async fn mark_and_roll_back(
+    session: &mut impl Session,
+    lease: &LeaseInner,
+    has_lost_claim: bool,
+) -> Result<bool, DatabaseError> {
+    let key = lease.plan.lock.key.prefixed(&lease.context().prefix);
+    let mark = new_mark(&lease.plan);
+    let text = mark.encode();
+    let millis = mark.left.as_millis().to_string();
+    let has_continued: &[u8] = if has_lost_claim { b"1" } else { b"" };
+    let parameters = [key.as_bytes(), &text, millis.as_bytes(), has_continued];
+
+    let marked = session.query(&MARK_EARLY_END, &parameters).await;
+    let rolled_back = session.rollback().await;
+    if marked?.is_none() {
+        return rolled_back.map(|()| false);
+    }
+
+    let read = &Dialect::Sqlite.receipts().read;
+    let record = session.query(read, &[key.as_bytes()]).await?;
+    let has_ended = record.is_some_and(|record| record.ends_with(&text));
+    if has_ended {
+        no_return::report_doubt(lease, REASON);
+    }
+    Ok(has_ended)
+}
+
+fn new_mark(plan: &Plan) -> Mark {
+    Mark {
+        request_hash: plan.request_hash().map(Box::from),
+        age: Duration::ZERO,
+        left: plan.result_ttl(),
+        owner: None,
+    }
 }
