@@ -30,6 +30,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join;
 use futures_util::{FutureExt, TryFutureExt};
 
+use crate::context::replay_log::Problem;
 use crate::error::LockError;
 use crate::jobs;
 use crate::lease::current::Running;
@@ -210,6 +211,10 @@ impl Guard {
             NotRun::Stored(content) => replay.read(name, options.first_key(), hash, &content),
             NotRun::Error(error) => Err(error),
         };
+        replay_log::end(&self.request, &|| match &replayed {
+            Ok(value) => Ok(replay.reserialize(value)),
+            Err(error) => Err(Problem::Error(error.clone())),
+        });
         self.report_replay(replayed.as_ref().err());
         replayed
     }

@@ -4,6 +4,7 @@
 //! Positions are left out and the list is sorted, so the iteration order of a set or map does not matter.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Error;
 use std::hash::Hash;
 
@@ -47,6 +48,12 @@ pub(super) fn difference(value: &impl Serialize, again: &impl Serialize) -> Opti
 /// Whether the value serializes as the `Err` of an enum named `Result`, directly or through newtypes.
 pub(super) fn is_err(value: &impl Serialize) -> bool {
     Leaves::of(value).is_ok_and(|leaves| leaves.is_err)
+}
+
+/// Returns the names of the fields of all structs in the value.
+pub(super) fn field_names(value: &impl Serialize) -> BTreeSet<String> {
+    let fields = Leaves::of(value).unwrap_or_default().fields;
+    fields.into_iter().map(|(name, _)| name.into()).collect()
 }
 
 #[derive(Default)]

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::call::outcome::{Encode, Json, Replay};
+use crate::context::replay_log::Reserialized;
 use crate::error::{LockError, Redacted};
 use crate::key::LockKey;
 use crate::lease::LeaseInner;
@@ -20,7 +21,7 @@ use crate::node::{Content, Kind};
 use crate::options::Plan;
 use crate::telemetry::{CALL_LINES, log, log_or_print};
 use crate::util::fmt::{Escaped, shortened};
-use leaves::{difference, is_err};
+use leaves::{difference, field_names, is_err};
 use misfit::Misfit;
 use renamed::Reading;
 
@@ -46,6 +47,7 @@ pub struct Codec<W, T> {
     // only once.
     encode: fn(&Self, &W, &LeaseInner) -> Json,
     decode: fn(&Self, &[u8]) -> Result<W, Misfit>,
+    reserialize: fn(&Self, &W) -> Reserialized,
 }
 
 /// How a value is stored. With `once_per`, it is always stored as a `Result`, so that a function can gain a decline.
@@ -86,6 +88,12 @@ impl<W, T: Serialize + DeserializeOwned> Codec<W, T> {
             is_same_variant,
             encode: Self::encode,
             decode: Self::replay,
+            reserialize: |codec, value| Reserialized {
+                json: codec
+                    .to_json((codec.view)(value))
+                    .map_or_default(String::from_utf8_lossy_owned),
+                fields: field_names((codec.view)(value)),
+            },
         }
     }
 
@@ -215,6 +223,10 @@ impl<W, T> Replay for Codec<W, T> {
             }
             error
         })
+    }
+
+    fn reserialize(&self, value: &W) -> Reserialized {
+        (self.reserialize)(self, value)
     }
 }
 

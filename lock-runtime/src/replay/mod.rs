@@ -1,5 +1,6 @@
 //! A test that records the keys and results of some calls in a file, and later requires that they find them again.
 
+mod fields;
 mod file;
 mod problems;
 
@@ -24,8 +25,8 @@ use file::Entries;
 
 /// Tests that `calls` still replay the results, and take the keys, that an earlier run has recorded in `file`.
 ///
-/// It catches the edits that harm retries or a rollout, such as swapped placeholders, a renamed lock key, or a new
-/// field in a request or a result. Commit `file`, whose path is relative to the package's root under `cargo test`.
+/// It catches the edits that harm retries or a rollout, such as swapped placeholders, a renamed lock key, a shorter
+/// `remember`, another schedule, or a new field in a request or a result. Commit `file`, whose path is relative to the package's root under `cargo test`.
 ///
 /// `database` must be new for each run. This function creates `lock_claims_v1` there, loads the file's results, and runs
 /// `calls` in the [`scope`](LockManager::scope) of its own in-memory manager, on which every job is due. A replayed call
@@ -34,10 +35,11 @@ use file::Entries;
 ///
 /// # Panics
 ///
-/// Panics if a recorded result is not replayed, a recorded job key or lock key is not used, or a call ends without a
-/// stored result, even if `calls` ignores its error. It then leaves the file unchanged.
+/// Panics if a recorded result is not replayed, a recorded job key or lock key is not used, `remember` is shorter or a
+/// schedule is different than recorded, a replayed value has a field that no result of its function has, or a call ends
+/// without a stored result, even if `calls` ignores its error. It then leaves the file unchanged.
 ///
-/// It also panics after it has added new keys to the file, so that a missing or outdated file never passes in CI.
+/// It also panics after it has added new keys or settings to the file, so that a missing or outdated file never passes in CI.
 #[expect(clippy::panic, reason = "it is an assertion for tests")]
 pub async fn assert_replays<E: Debug>(
     database: &impl Database,
@@ -74,8 +76,8 @@ async fn check<E: Debug>(
     let failure = failure.map(|failure| problems::of_failure(failure, &recorded, &seen));
     // After a failure, the remaining calls were not made, so their keys would look lost.
     problems.extend(failure.or_else(|| problems::of_unused(&recorded, &seen)));
-    if problems.is_empty() && seen.calls.is_empty() {
-        problems.push("The calls used no result key and no job key.".to_owned());
+    if problems.is_empty() && seen.calls.is_empty() && seen.plain_locks.is_empty() {
+        problems.push("The calls used no result key, job key or plain lock.".to_owned());
     }
     let name = path.display();
     if !problems.is_empty() {
@@ -89,7 +91,7 @@ async fn check<E: Debug>(
     }
     file::write(path, &entries).map_err(|error| format!("cannot write {name}: {error}"))?;
     Err(format!(
-        "added new keys to {name}. Commit that file, and run the test again."
+        "added new keys or settings to {name}. Commit that file, and run the test again."
     ))
 }
 
@@ -118,13 +120,24 @@ fn table_error(error: &DatabaseError) -> String {
     format!("cannot use the table lock_claims_v1: {error}")
 }
 
-/// Adds the new entries and lock keys, and changes nothing else.
+/// Adds the new entries, lock keys and settings, and raises `remember`. The calls have passed, so nothing is lost.
 fn extended(mut entries: Entries, seen: Observed, records: &Records) -> Entries {
     for (key, call) in seen.calls {
-        let record = records.get(&key).filter(|_| !call.is_job).cloned();
+        let record = records.get(&key).filter(|_| call.schedule.is_none());
         let entry = entries.entry(key).or_default();
+        entry.record = entry.record.take().or(record.cloned());
+        entry.schedule = call.schedule;
+        entry.remember_ms = call.remember_ms;
+        match &mut entry.locks_of_every_call {
+            // A replay skips the body, so a stored cart's retry takes locks that it did not take in the first run.
+            // Only locks that are new to the entry are therefore added.
+            Some(locks) => locks.extend(&call.locks_of_every_call - &entry.locks),
+            None => entry.locks_of_every_call = Some(call.locks_of_every_call),
+        }
         entry.locks.extend(call.locks);
-        entry.record = entry.record.take().or(record);
+    }
+    for key in seen.plain_locks {
+        entries.entry(key).or_default().is_plain_lock = true;
     }
     entries
 }

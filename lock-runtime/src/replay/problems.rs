@@ -1,10 +1,13 @@
 //! Compares the calls of a replay test with its file and the table, and explains each difference.
 
+use std::time::Duration;
+
+use super::fields;
 use super::file::{Entries, Entry, RESULT};
 use crate::context::replay_log::{CallsOfKey, Observed, Problem};
 use crate::database::test_table::Records;
 use crate::error::LockError;
-use crate::util::fmt::Escaped;
+use crate::util::fmt::{Escaped, HumanDuration};
 
 const IF_DELIBERATE: &str = "If the change is deliberate, follow docs/operations/rollouts.md";
 
@@ -18,8 +21,15 @@ pub(super) fn of_calls(recorded: &Entries, observed: &Observed, records: &Record
     let mut problems = Vec::new();
     for (key, call) in &observed.calls {
         let has_result = records.get(key).is_some_and(|it| it.starts_with(RESULT));
-        let lost = recorded.get(key).and_then(|entry| lost_locks(entry, call));
-        for problem in outcome(call, has_result).into_iter().chain(lost) {
+        let entry = recorded.get(key);
+        let found = [
+            outcome(call, has_result),
+            entry.and_then(|entry| lost_locks(entry, call)),
+            entry.and_then(|entry| shorter_remember(entry, call)),
+            entry.and_then(|entry| other_schedule(entry, call)),
+            unrecorded_fields(key, observed, records),
+        ];
+        for problem in found.into_iter().flatten() {
             problems.push(format!(
                 "The call with the key `{}` {problem}",
                 Escaped(key)
@@ -43,7 +53,7 @@ pub(super) fn of_calls(recorded: &Entries, observed: &Observed, records: &Record
 
 fn outcome(call: &CallsOfKey, has_result: bool) -> Option<String> {
     Some(match &call.problem {
-        None if call.is_job || has_result => return None,
+        None if call.schedule.is_some() || has_result => return None,
         None => "ended without a stored result, because it was stopped, its value cannot be stored, or it uses another \
                  database."
             .to_owned(),
@@ -53,8 +63,11 @@ fn outcome(call: &CallsOfKey, has_result: bool) -> Option<String> {
         }
         Some(Problem::Error(LockError::Conflict { .. })) => {
             "got `Conflict`, because its request has changed, so retries of deployed requests would get 422. Undo the \
-             edit of its parameters. A new parameter must come last, and be an `Option`. If there was no edit, give the \
-             test's calls constant values and different ids."
+             edit of its parameters, or of a field in their types. A new parameter must come last, and be an `Option`. \
+             A new field must be an `Option`, because `#[serde(default)]` does not help in a request. A renamed field \
+             needs `#[serde(rename = \"old_name\")]`, and a removed one has to stay. If there was no edit, give the \
+             test's calls constant values and different ids, and list what changes between retries, such as a \
+             timestamp, in `ignore`."
                 .to_owned()
         }
         Some(Problem::Error(error @ LockError::Unreadable { .. })) => format!(
@@ -66,30 +79,73 @@ fn outcome(call: &CallsOfKey, has_result: bool) -> Option<String> {
 }
 
 fn lost_locks(entry: &Entry, call: &CallsOfKey) -> Option<String> {
-    let lost = listed(entry.locks.difference(&call.locks))?;
+    let of_every_call = entry.locks_of_every_call.clone().unwrap_or_default();
+    let lost = &(&entry.locks - &call.locks) | &(&of_every_call - &call.locks_of_every_call);
+    let lost = listed(lost.iter())?;
     Some(format!(
         "no longer locks {lost}, so old and new replicas would not exclude each other. Restore that lock key. \
-         {IF_DELIBERATE}, and then delete only that lock key from the entry."
+         {IF_DELIBERATE}, and then delete only that lock key from the entry: from \
+         `locks_of_every_call` if some calls still take it, and otherwise from `locks` too."
+    ))
+}
+
+fn shorter_remember(entry: &Entry, call: &CallsOfKey) -> Option<String> {
+    let recorded = entry.remember_ms?;
+    let now = call.remember_ms.filter(|now| *now < recorded)?;
+    let [recorded, now] = [recorded, now].map(|it| HumanDuration(Duration::from_millis(it)));
+    Some(format!(
+        "has a `remember` of {now} instead of {recorded}, so a later retry would pay twice. Restore it. If no client \
+         retries after {now}, delete `remember_ms` from the entry."
+    ))
+}
+
+fn other_schedule(entry: &Entry, call: &CallsOfKey) -> Option<String> {
+    let recorded = entry.schedule.as_ref()?;
+    let now = call.schedule.as_ref().filter(|it| *it != recorded)?;
+    Some(format!(
+        "has the schedule `{}` instead of `{}`, so a run can be repeated or skipped. Restore it. If the change is \
+         deliberate, follow \"Change a schedule\" in docs/recipes/jobs.md, and then delete `schedule` from the entry.",
+        Escaped(now),
+        Escaped(recorded)
+    ))
+}
+
+fn unrecorded_fields(key: &str, observed: &Observed, records: &Records) -> Option<String> {
+    let call = observed.calls.get(key)?;
+    let calls = observed.calls.iter();
+    let of_function = calls.filter(|(_, other)| other.function == call.function);
+    let all: Vec<_> = of_function.filter_map(|it| records.get(it.0)).collect();
+    let fields = fields::unrecorded(call.replayed.as_ref()?, records.get(key)?, &all);
+    Some(format!(
+        "replays a value with {}, which no recorded result of its function has, so this test could not see a later edit \
+         there. Keep this call, and add one with a new id, whose result has a value there. If you have renamed a field, \
+         restore its name with `#[serde(rename = \"old_name\")]` instead.",
+        listed(fields.iter())?
     ))
 }
 
 /// Returns the problem of entries that no call has found.
 pub(super) fn of_unused(recorded: &Entries, observed: &Observed) -> Option<String> {
-    let is_used = |key: &String, entry: &Entry| match observed.calls.get(key) {
-        None => false,
+    let is_used = |key: &String, entry: &Entry| {
+        let call = observed.calls.get(key);
         // A call with a problem has its own message.
-        Some(call) if entry.record.is_some() => call.has_replayed || call.problem.is_some(),
-        Some(call) => call.is_job,
+        let has_replayed = call.is_some_and(|it| it.replayed.is_some() || it.problem.is_some());
+        // An entry of version 1 has no schedule.
+        let is_job = entry.record.is_none() && (entry.schedule.is_some() || !entry.is_plain_lock);
+        (entry.record.is_none() || has_replayed)
+            && (!is_job || call.is_some_and(|it| it.schedule.is_some()))
+            && (!entry.is_plain_lock || observed.plain_locks.contains(key))
     };
     let unused = recorded.iter().filter(|(key, entry)| !is_used(key, entry));
     let unused = listed(unused.map(|(key, _)| key))?;
     let new = new_keys(recorded, observed);
 
     Some(format!(
-        "No call has replayed or used {unused}.{new} After such an edit, a retry pays twice, or a job runs again. Restore \
-         the key. {IF_DELIBERATE}, and then delete that entry. If no key was edited, check the test: a call may be \
-         missing, have today's date or a random value in its key, or use another manager or database, or two tests may \
-         share the file."
+        "No call has replayed or used {unused}.{new} After such an edit, a retry pays twice, a job runs again, or old \
+         and new replicas do not exclude each other. Restore the key. {IF_DELIBERATE}, and then delete that entry. If no \
+         key was edited, check the test: a call may be missing, have today's date or a random value in its key, use \
+         another manager or database, or be spawned by a body that the replay has skipped, or two tests may share the \
+         file."
     ))
 }
 
@@ -105,9 +161,7 @@ pub(super) fn of_failure(failure: String, recorded: &Entries, observed: &Observe
 }
 
 fn new_keys(recorded: &Entries, observed: &Observed) -> String {
-    let new = observed
-        .calls
-        .keys()
-        .filter(|key| !recorded.contains_key(*key));
+    let keys = observed.calls.keys().chain(&observed.plain_locks);
+    let new = keys.filter(|key| !recorded.contains_key(*key));
     listed(new).map_or_default(|keys| format!(" These keys are new: {keys}."))
 }

@@ -23,6 +23,7 @@ pub(crate) mod transaction;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::context::replay_log::Reserialized;
 use crate::database::limits::Limits;
 use crate::error::LockError;
 use crate::key::LockKey;
@@ -211,6 +212,11 @@ pub trait Replay: Sync {
         request_hash: Option<&[u8]>,
         content: &Content,
     ) -> Result<Self::Value, LockError>;
+
+    /// Serializes a value that was read, for `assert_replays`.
+    fn reserialize(&self, _: &Self::Value) -> Reserialized {
+        Reserialized::default()
+    }
 }
 
 /// Converts between a body's output and its stored result. A call uses the same value for this trait and for

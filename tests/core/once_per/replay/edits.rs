@@ -103,6 +103,11 @@ mod defaulted_result_field {
     }
 
     payment!();
+
+    pub(super) async fn with_new_call(db: &SqlitePool) -> Result<(), Error> {
+        drop(buy(db, 3, 7, Channel::WebShop, [3, 4], Order::default()).await?);
+        calls(db).await
+    }
 }
 
 mod new_decline {
@@ -294,11 +299,26 @@ async fn harmless_edits_pass() {
     assert_eq!(recording.run(renamed_function::calls).await, None);
     assert_eq!(recording.run(renamed_parameter::calls).await, None);
     assert_eq!(recording.run(option_in_request::calls).await, None);
-    assert_eq!(recording.run(defaulted_result_field::calls).await, None);
     assert_eq!(recording.run(new_decline::calls).await, None);
     assert_eq!(recording.run(trailing_option::calls).await, None);
     assert_eq!(recording.run(without_redis::calls).await, None);
     assert_eq!(recording.run(wider_integer::calls).await, None);
+}
+
+#[tokio::test]
+async fn a_defaulted_result_field_passes_once_a_new_call_has_recorded_it() {
+    let recording = Recording::of(deployed::calls).await;
+    let parts = [
+        "`replay-buy:7:WebShop:1` replays a value with `result.Ok.points`",
+        "a new id",
+    ];
+    recording
+        .assert_fails(defaulted_result_field::calls, &parts)
+        .await;
+
+    recording
+        .assert_adds(defaulted_result_field::with_new_call)
+        .await;
 }
 
 #[tokio::test]
@@ -373,7 +393,12 @@ async fn a_lost_lock_key_fails() {
 #[tokio::test]
 async fn an_edited_request_or_result_fails_although_the_calls_swallow_the_error() {
     let recording = Recording::of(deployed::calls).await;
-    let conflict = ["`replay-buy:7:WebShop:1` got `Conflict`", "422"];
+    let conflict = [
+        "`replay-buy:7:WebShop:1` got `Conflict`",
+        "422",
+        "`#[serde(default)]` does not help in a request",
+        "A renamed field",
+    ];
     recording
         .assert_fails(bool_in_request::calls, &conflict)
         .await;

@@ -1,4 +1,4 @@
-//! The file, which is stored format 10.
+//! The file, which is stored format 12, or format 10 in its first version.
 
 use super::*;
 
@@ -19,6 +19,33 @@ const FORMAT_10: &str = r#"{
 }
 "#;
 
+/// Version 0.6.0 has written this, so never update it.
+const FORMAT_12: &str = r#"{
+  "entries": {
+    "replay-debit:1": {
+      "locks": [
+        "wallet"
+      ],
+      "locks_of_every_call": [
+        "wallet"
+      ],
+      "record": "1 result 79adbf2af50bb3e14a6ab7e75467a631ea03e1c5529430fbe81dba7fd968479d {\"Ok\":70}",
+      "remember_ms": 31536000000
+    },
+    "replay-job:sweep": {
+      "locks": [],
+      "locks_of_every_call": [],
+      "schedule": "cron 0 3 * * * in UTC"
+    },
+    "replay-plain": {
+      "locks": [],
+      "plain_lock": true
+    }
+  },
+  "version": 2
+}
+"#;
+
 #[distributed_lock(key = "replay-job:sweep", cron = "0 3 * * *", max_hold = "1m")]
 async fn sweep() -> Result<(), Error> {
     Ok(())
@@ -26,6 +53,10 @@ async fn sweep() -> Result<(), Error> {
 
 async fn calls(db: &SqlitePool) -> Result<(), Error> {
     sweep().await?;
+    lock_runtime::installed()?
+        .lock("replay-plain")
+        .run(async |_| ())
+        .await?;
     one_debit(db).await
 }
 
@@ -38,14 +69,60 @@ fn with_text(text: &str) -> Recording {
 
 #[tokio::test]
 async fn it_is_written_sorted_and_read_as_editors_save_it() {
-    assert_eq!(Recording::of(calls).await.text().unwrap(), FORMAT_10);
+    assert_eq!(Recording::of(calls).await.text().unwrap(), FORMAT_12);
 
-    let from_windows = format!("\u{feff}{}", FORMAT_10.replace('\n', "\r\n"));
-    for text in [FORMAT_10, &from_windows] {
+    let from_windows = format!("\u{feff}{}", FORMAT_12.replace('\n', "\r\n"));
+    for text in [FORMAT_12, &from_windows] {
         let recording = with_text(text);
         assert_eq!(recording.run(calls).await, None);
         assert_eq!(recording.text().unwrap(), text);
     }
+}
+
+#[tokio::test]
+async fn the_first_version_is_checked_and_then_gains_the_new_facts() {
+    let recording = with_text(FORMAT_10);
+    recording
+        .assert_fails(one_debit, &["or used `replay-job:sweep`"])
+        .await;
+
+    recording.assert_adds(calls).await;
+    assert_eq!(recording.text().unwrap(), FORMAT_12);
+}
+
+#[tokio::test]
+async fn a_bad_merge_is_refused() {
+    let sweep = r#"    "replay-job:sweep": {"#;
+    let edited = |new: String| FORMAT_12.replacen(sweep, &new, 1);
+    let conflict = edited(format!(
+        "<<<<<<< HEAD\n{sweep}\n=======\n    \"other\": {{\n>>>>>>> branch"
+    ));
+    let repeated_entry = edited(format!(
+        r#""replay-debit:1": {{"locks": ["}}\""]}}, {sweep}"#
+    ));
+    let repeated_field = edited(format!(r#"{sweep} "locks": ["ledger"],"#));
+    for (text, cause) in [
+        (conflict.replace('\n', "\r\n"), "a merge conflict"),
+        (conflict, "a merge conflict"),
+        (repeated_entry, "replay-debit:1 twice"),
+        (repeated_field, "a field twice"),
+    ] {
+        with_text(&text)
+            .assert_fails(calls, &[cause, "the entries of both sides"])
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn invisible_characters_are_escaped() {
+    #[distributed_lock(key = "lock:{id}", once_per = "replay-text:{id}", database = db, transaction = _tx)]
+    async fn pay(db: &SqlitePool, id: &str) -> Result<String, LockError> {
+        Ok(id.to_owned())
+    }
+
+    let calls = async |db: &SqlitePool| pay(db, "ключ\u{202e}\u{e0041}").await.map(drop);
+    let text = Recording::of(calls).await.text().unwrap();
+    assert_eq!(text.matches(r"ключ\u202e\udb40\udc41").count(), 4, "{text}");
 }
 
 #[tokio::test]
@@ -66,9 +143,13 @@ async fn only_a_missing_file_counts_as_empty() {
     let edited = |old, new| FORMAT_10.replacen(old, new, 1);
     for (text, cause) in [
         (String::new(), "EOF"),
-        (edited("{", "<<<<<<< HEAD\n{"), "line 1"),
+        (edited("{", "{,"), "line 1"),
+        (
+            edited("[]", r#"[], "remember_ms": "1h""#),
+            "`replay-job:sweep` is invalid",
+        ),
         ("[]".to_owned(), "`entries`"),
-        (edited(": 1\n", ": 2\n"), "a later release"),
+        (edited(": 1\n", ": 3\n"), "a later release"),
         (edited("{", r#"{"note": 1,"#), "its fields"),
         (
             edited("\"record\"", "\"result\""),

@@ -1,7 +1,10 @@
 //! `assert_replays` catches each harmful edit of a payment, and passes the harmless ones.
 
 mod edits;
+mod fields;
 mod file;
+mod locks;
+mod settings;
 mod setup;
 
 use crate::transactions::*;
@@ -35,6 +38,13 @@ impl Recording {
 
     fn text(&self) -> Option<String> {
         std::fs::read_to_string(&self.path).ok()
+    }
+
+    /// Edits an entry, as a user does after a deliberate change.
+    fn edit(&self, key: &str, edit: impl FnOnce(&mut serde_json::Map<String, serde_json::Value>)) {
+        let mut file: serde_json::Value = serde_json::from_str(&self.text().unwrap()).unwrap();
+        edit(file["entries"][key].as_object_mut().unwrap());
+        std::fs::write(&self.path, file.to_string()).unwrap();
     }
 
     /// Runs the test on a new database, and returns its message if it fails.

@@ -24,10 +24,9 @@ async fn calls_that_fail_or_use_no_key_record_nothing() {
         .assert_fails(failing, &["The calls returned an error: Sql(PoolClosed)"])
         .await;
 
-    let plain_lock =
-        async |_: &SqlitePool| lock_runtime::installed()?.lock("k").run(async |_| ()).await;
+    let no_call = async |_: &SqlitePool| lock_runtime::installed().map(drop);
     recording
-        .assert_fails(plain_lock, &["used no result key"])
+        .assert_fails(no_call, &["used no result key"])
         .await;
 
     let swallowed = async |db: &SqlitePool| {
@@ -106,4 +105,26 @@ async fn a_payment_is_recorded_inside_a_job_but_not_inside_a_stored_result() {
         assert!(text.contains(key), "{text}");
     }
     assert!(!text.contains("replay-debit:2"), "{text}");
+}
+
+#[tokio::test]
+async fn a_payment_that_a_skipped_body_spawns_is_named_as_a_possible_mistake() {
+    #[distributed_lock(idempotency_key = "replay-spawner:{id}", remember = "1h", request = (), database = db)]
+    async fn checkout(db: SqlitePool, id: u8) -> Result<(), Error> {
+        let db = db.clone();
+        let payment = lock_runtime::installed()?.scope(async move { one_debit(&db).await });
+        tokio::spawn(payment).await.unwrap()
+    }
+    let calls = async |db: &SqlitePool| checkout(db.clone(), 1).await;
+
+    let recording = Recording::new();
+    assert!(
+        recording
+            .run(calls)
+            .await
+            .unwrap()
+            .contains("Commit that file")
+    );
+    let parts = ["or used `replay-debit:1`", "be spawned by a body"];
+    recording.assert_fails(calls, &parts).await;
 }

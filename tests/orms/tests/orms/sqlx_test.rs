@@ -43,8 +43,11 @@ async fn deployed_payments_still_replay(db: PgPool) -> anyhow::Result<()> {
 
     let bank = Bank { pool: db.clone() };
     let calls = async {
-        assert_eq!(bank.debit(7, &"a1".parse()?, 30).await?.ok(), Some(70));
-        assert!(bank.debit(7, &"a2".parse()?, 900).await?.is_err());
+        for (id, cents, status) in [("a1", 30, 200), ("a2", 900, 402)] {
+            let (customer, order) = (Extension(Customer(7)), Json(Order { cents }));
+            let response = purchase(State(bank.clone()), customer, id.parse()?, order).await?;
+            assert_eq!(response.status(), status);
+        }
         anyhow::Ok(())
     };
     assert_replays(&db, "tests/payments.replay.json", calls).await;
