@@ -1,4 +1,18 @@
 //! The card provider's client. Adapt its two requests to your provider. `card_provider.rs` is a fake that serves them.
+//!
+//! Keep these rules, or a card can be charged twice, or charged without a booking:
+//!
+//! - Set a timeout, because `max_hold` does not cancel a body after its point of no return.
+//! - Turn off redirects and retries. A connection error (`is_connect()`) counts as proof that nothing was sent, but
+//!   after a redirect or a retry, an earlier request may have charged the card.
+//! - Return `Ok` only for a final result with the right amount. Read your provider's own status field, such as Adyen's
+//!   `resultCode`.
+//! - A rejected request (400 or 422) closes the payment only if no other request was sent. The service then logs `the
+//!   provider rejected the request` with the first 500 bytes of the response. Alert on its rate, because a wrong
+//!   setting can decline every payment.
+//! - A decline (402, or the status `failed`) always closes the payment, so treat a response as a decline only if it is
+//!   the provider's stored result for that idempotency key.
+//! - Follow the comments on `may_repeat_for`, which is 5 hours here, and on `find_charge`.
 
 use std::time::Duration;
 

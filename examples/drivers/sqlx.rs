@@ -1,4 +1,4 @@
-//! The sqlx recipes from `docs/reference/transactions.md`: calling existing helpers, and retrying after a deadlock.
+//! The sqlx recipes from `docs/reference/databases.md`: calling existing helpers, and retrying after a deadlock.
 //!
 //! They need the crates `anyhow`, `fastrand`, `sqlx` and `tokio`.
 

@@ -1,4 +1,7 @@
 //! Checks a lock key from the command line.
+//!
+//! A trailing space or carriage return names another lock, and causes a warning. All commands except `run` reject a key
+//! that looks like a PostgreSQL URL, so that a misplaced URL is not printed. `LockManager::inspect` accepts such a key.
 
 use lock_runtime::__private::Escaped;
 

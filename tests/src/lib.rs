@@ -61,14 +61,14 @@ mod pages {
     struct Jobs;
     #[doc = include_str!("../../docs/recipes/billing.md")]
     struct Billing;
-    #[doc = include_str!("../../docs/recipes/jobs.md")]
+    #[doc = include_str!("../../docs/recipes/job-patterns.md")]
     struct MoreJobs;
     #[doc = include_str!("../../docs/recipes/mailing.md")]
     struct Mailing;
     #[doc = include_str!("../../docs/guide/locks.md")]
     struct Locks;
-    #[doc = include_str!("../../docs/guide/shutdown.md")]
-    struct Shutdown;
+    #[doc = include_str!("../../docs/guide/deployment.md")]
+    struct Deployment;
     #[doc = include_str!("../../docs/recipes/blocking-work.md")]
     struct BlockingWork;
     #[doc = include_str!("../../docs/recipes/disconnects.md")]
@@ -79,14 +79,14 @@ mod pages {
     struct Fencing;
     #[doc = include_str!("../../docs/recipes/outbox.md")]
     struct Outbox;
-    #[doc = include_str!("../../docs/recipes/schema-migrations.md")]
-    struct SchemaMigrations;
-    #[doc = include_str!("../../docs/recipes/totals.md")]
-    struct Totals;
+    #[doc = include_str!("../../docs/recipes/lock-patterns.md")]
+    struct LockPatterns;
+    #[doc = include_str!("../../docs/guide/testing.md")]
+    struct Testing;
     #[doc = include_str!("../../docs/recipes/webhooks.md")]
     struct Webhooks;
-    #[doc = include_str!("../../docs/reference/redis.md")]
-    struct Redis;
+    #[doc = include_str!("../../docs/reference/stored-results.md")]
+    struct StoredResults;
     #[doc = include_str!("../../docs/operations/telemetry.md")]
     struct Telemetry;
 }

@@ -2,6 +2,8 @@
 //!
 //! Only the oldest waiters react to a release. The others poll one node, and register again when they are
 //! expected to be among the oldest. This only decides when a call makes an attempt, never whether it gets the lock.
+//!
+//! The lock can stay idle for up to 250 ms if the oldest give up or die. Jobs and standbys always react to a release.
 
 use std::time::Duration;
 

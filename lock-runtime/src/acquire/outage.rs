@@ -3,6 +3,11 @@
 //! Unresponsive nodes would cost each call one `node_timeout`, and these delays add up because calls for the same key
 //! run one at a time. After one attempt has failed with `NoQuorum`, calls therefore skip the nodes while a background
 //! probe checks for recovery.
+//!
+//! During an outage, one caller per process and key holds a database connection while it waits, and the others queue in
+//! the process. A dropped caller leaves its statement waiting for a few seconds, so callers that give up quickly can
+//! occupy the whole pool. A function on the same key that needs Redis keeps retrying, and the callers behind it can
+//! return `Busy`.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

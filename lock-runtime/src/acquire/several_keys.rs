@@ -3,6 +3,11 @@
 //! Two calls that request keys in parallel can each get some of them. A call therefore keeps only the keys before its
 //! first busy one, as if it had requested them in order. The call that got the first common key then finds the others
 //! released.
+//!
+//! A release wakes every waiter, so after a busy key, the others are requested in batches that double. That keeps the
+//! losers from requesting keys that they cannot use, and costs a logarithmic number of round trips. Two such calls can
+//! both fail, so a last attempt requests its keys one by one. So does a call with at most three keys, including its
+//! result key, and any call during an overload.
 
 use std::time::Duration;
 

@@ -28,6 +28,10 @@ impl<R> LockRequest<R> {
     ///
     /// With a number out of range, or with several keys, `fenced`, `remember`, a transaction or a schedule, the call
     /// returns [`InvalidCall`](crate::LockError::InvalidCall).
+    ///
+    /// Each permit is an ordinary lock, and permit 0 is the plain key. A rollout that adds or changes `permits`
+    /// therefore never admits more calls than the larger of the two limits. A waiting process repeatedly queries all
+    /// permits, so hundreds of them put noticeable load on the servers.
     #[doc(alias("semaphore", "concurrency_limit"))]
     pub fn permits(mut self, permits: impl TryInto<u16>) -> Self {
         self.options.permits = Some(permits.try_into().unwrap_or(0));

@@ -3,6 +3,10 @@
 //!
 //! Each call that ends with its caller offsets one such body, because it shows that they are not in the way. The bound
 //! therefore applies only while most calls are abandoned.
+//!
+//! Each handler has its own bound of 32. One client's burst of disconnects can reach it, whereas a stall that most
+//! requests bypass does not. It does not apply to a call under another lock, to a handler that returns `()`, or with an
+//! explicit `on_cancel`.
 
 use std::sync::Arc;
 

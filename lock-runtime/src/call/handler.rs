@@ -2,6 +2,10 @@
 //!
 //! The body runs in its caller's task, and moves to its own only if that caller is dropped. This needs `Send + 'static`,
 //! which axum requires of a handler anyway. Other functions must not get that bound, so `extractor.rs` tells them apart.
+//!
+//! An extractor of the user's own counts if it works with any state. Ordinary types such as `String`, `Bytes` and
+//! `HeaderMap` do not. The body sees its caller's task-locals until it moves, and then has its `max_hold`, or else 30
+//! s. A handler that is called under another lock is cancelled with its caller.
 
 use std::any::TypeId;
 use std::pin::{Pin, pin};

@@ -1,4 +1,14 @@
 //! Checks that a retry would get the value that the first caller gets.
+//!
+//! A changed value rolls a transaction back with `TransactionRefused`. Without one, the work is done, so the value is
+//! stored and an error is logged.
+//!
+//! Numbers are compared by value, also inside a string, so `"-0.00"` may read back as `"0"`, and a float may differ in
+//! its last digits. That applies even to a version such as `"1.10"`, but leading zeros must stay. A sign is ignored
+//! only if the whole string has no digit from 1 to 9.
+//!
+//! Three other changes pass: `Some(None)` reads back as `None`, a `#[serde(skip)]` field as its default, and an
+//! untagged variant inside a struct, a newtype, a `Box` or a collection as another variant with the same fields.
 
 use std::any::type_name;
 use std::mem::discriminant;

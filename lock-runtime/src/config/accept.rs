@@ -42,10 +42,14 @@ impl LockManagerBuilder {
     /// |---|---|---|
     /// | `no-prefix` | An unset or empty [prefix](Self::prefix) | Other environments and applications can share or delete its keys. |
     /// | `new-prefix` | A prefix that is new to a table with this program's records | Finished payments and jobs run again. |
-    /// | `eviction` | A server with a `maxmemory` and an evicting policy | A held lock can be granted again, and a finished job can run again. |
+    /// | `eviction` | A server with a `maxmemory` and an evicting policy, or whose policy cannot be read | A held lock can be granted again, and a finished job can run again. |
     /// | `restarts` | One of several servers whose `INFO` is forbidden or hides restarts | A held lock can be granted again after restarts. |
     ///
     /// [`build`](Self::build) rejects any other word.
+    ///
+    /// A process tries a refused server once a second. It keeps a node that it has already used, even after a failover,
+    /// and logs an error within 30 s if that node becomes unsafe. With Sentinel or Cluster, `check` also reports the
+    /// Redis replicas that evict keys, if it can reach them.
     pub fn accept(mut self, risks: &str) -> Self {
         self.accepted.extend(entries(risks).map(str::to_owned));
         self

@@ -5,6 +5,15 @@
 //!
 //! Some servers reject the setting, such as PostgreSQL before version 14 or on Windows. A condition in SQL would take the
 //! body's snapshot and need further privileges, so the process sends the setting until a server has rejected it.
+//!
+//! A cancelled call keeps its connection for up to 10 s, and the server checks every second. After one rejection, the
+//! process omits the setting for all of its databases. These limits remain:
+//!
+//! - A machine that vanishes does not close its connections, so its statements keep waiting, and each that later gets
+//!   its row lock can keep it for one `ttl`. The library sets no TCP keepalives, because short ones abort healthy
+//!   payments during a brief network outage.
+//! - With `log_lock_waits`, PostgreSQL logs a waiting statement every second instead of once.
+//! - While `lock_claims_v1` itself is locked, each read by `lockctl` that times out leaves one connection waiting.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,6 +2,14 @@
 //!
 //! This is only a hint. It makes a call [`probe`] the pool rather than fail outright, so a wrong hint costs one probe
 //! and one more acquisition.
+//!
+//! A pool counts as unreachable once a call has waited at least 250 ms without a connection and then failed or been
+//! cancelled, unless the pool served another call meanwhile. Later calls retry a pool timeout without their lock until
+//! `wait` is spent, which is one day for `forever`, and at most one `ttl` inside another lock.
+//!
+//! Some calls still hold a lock while they wait: those before the outage is detected, those on a pool that is merely
+//! overloaded, jobs, calls with `hold_at_least`, enclosing functions and a second attribute. A pooler that holds a
+//! statement for longer than about `ttl` fails the call, even if it has `wait` left.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

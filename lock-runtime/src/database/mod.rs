@@ -40,7 +40,7 @@ use pool_watch::PoolWatch;
 
 /// A PostgreSQL or SQLite connection pool.
 ///
-/// `docs/reference/transactions.md` lists the supported drivers, and shows how to add another.
+/// `docs/reference/databases.md` lists the supported drivers, and shows how to add another.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the `database` of a lock",
     label = "this must be a pool, or dereference to one",

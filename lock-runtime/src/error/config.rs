@@ -48,6 +48,11 @@ pub enum ConfigError {
 
     /// Two jobs in this program have the same key, or two functions with `remember` or `once_per` have the same result
     /// key, apart from the names of its placeholders.
+    ///
+    /// The check misses a copy that keeps its `name` or is in another program, and without `once_per`, a key that
+    /// contains a constant. Logs, metrics and alerts cannot tell two functions with one `name` apart, so if two jobs
+    /// have the same template but never the same key, build one key in a function instead. Managers for tests panic
+    /// with this error.
     #[error(
         "{} and {} share the key `{outline}`, so one would take the other's work for its own, and not run. \
          If both handle the same requests, as behind a feature flag, give them the same `name`, because a new key would pay twice. \
@@ -113,6 +118,6 @@ fn env_prefix(is_from_env: bool) -> &'static str {
 #[error(
     "a lock manager is already installed: call install() once, before the first guarded call; \
      in tests, give each test its own manager with `LockManager::in_memory_all_due().scope(…)` instead, \
-     and if they start a server, see docs/guide/locks.md#test-a-real-server"
+     and if they start a server, see docs/guide/testing.md#test-a-real-server"
 )]
 pub struct AlreadyInstalled;

@@ -56,6 +56,9 @@ pub use vote::{NodeVote, Vote};
 #[non_exhaustive]
 pub enum LockError {
     /// Another caller holds the lock.
+    ///
+    /// A waiting call that is no longer polled, as in a buffered stream whose consumer is busy, keeps its key busy for
+    /// its own process. After a timeout, it can also delay calls for other keys. Spawn such calls, or drop them.
     #[non_exhaustive]
     Busy {
         /// The lock key.
@@ -76,6 +79,8 @@ pub enum LockError {
     },
 
     /// The job has already succeeded in this period, or for this tick or a later one.
+    ///
+    /// The attribute returns this and [`NotDue`](Self::NotDue) only with `on_busy = error`.
     #[non_exhaustive]
     AlreadyDone {
         /// The lock key.
@@ -164,6 +169,9 @@ pub enum LockError {
 
     /// The tick is negative, is a timestamp in the future, or uses a different unit than the previous tick. Accepting
     /// it could block the job for a long time.
+    ///
+    /// A stored tick that is over 100 times larger than the new one counts as another unit, as after a switch from
+    /// `SystemTime` to seconds. Switch back, because with a new key or a cleared record, finished work runs again.
     #[non_exhaustive]
     InvalidTick {
         /// The lock key.
@@ -182,6 +190,9 @@ pub enum LockError {
     },
 
     /// The idempotency key was already used with other parameters (`once_per`) or a different `request`.
+    ///
+    /// Without `once_per`, an account's key in `idempotency_key` or first in `keys` causes this too, because all of its
+    /// payments then share one result.
     #[non_exhaustive]
     Conflict {
         /// The lock key.
@@ -189,6 +200,9 @@ pub enum LockError {
     },
 
     /// The nodes have no room to store a result for a new `remember` key. Other calls keep working.
+    ///
+    /// Raise `maxmemory`, shorten `remember`, or return smaller results. If the server is also a cache, give the locks
+    /// their own, because a cache fills any limit, and `noeviction` would make it reject writes.
     #[non_exhaustive]
     NodesFull {
         /// The lock key.
@@ -218,6 +232,10 @@ pub enum LockError {
 
     /// The manager already holds or is waiting for 500,000 locks, or cannot renew any more in time. It keeps the locks
     /// that it holds. An axum handler also gets this error while 32 of its bodies run without a caller.
+    ///
+    /// Each key counts once, or twice while its request is in flight, and at that limit even a call with `wait` fails
+    /// at once. Renewals are late once they are queued for a sixth of their `ttl`, and a call with `wait` then keeps
+    /// retrying. Detecting that takes half a `ttl`, so a sudden burst can still lose locks.
     #[non_exhaustive]
     Overloaded {
         /// The lock key.
@@ -279,6 +297,13 @@ pub enum LockError {
 
     /// The commit got no response, so it may have succeeded. A retry is safe with `once_per`, `remember`, `cron` or
     /// `tick`.
+    ///
+    /// A function also gets this error if it loses its lock while a nested function is committing.
+    ///
+    /// PostgreSQL runs deferred constraints and triggers during the commit. If they outlast its timeout, the library
+    /// closes the connection and the server aborts them. With `SeaORM` or before PostgreSQL 14, the commit finishes
+    /// instead. `SET CONSTRAINTS ALL IMMEDIATE` runs them in the body, where they count towards `max_hold` and
+    /// `statement_timeout`.
     #[non_exhaustive]
     CommitUnknown {
         /// The lock key.

@@ -15,6 +15,8 @@ pub enum ReleaseError {
     },
 
     /// At least half of the nodes had already granted the lock to another client or deleted it.
+    ///
+    /// There may have been two holders, so check the work that was done under the lock.
     #[non_exhaustive]
     NotOwner {
         /// The lock key.

@@ -1,4 +1,7 @@
 //! Detects configuration mistakes that would make a job be skipped for days, or run on every replica.
+//!
+//! Two services whose jobs share a key are detected only if the schedules differ. That is logged at `INFO`, until the
+//! other job has displaced this one for an hour.
 
 use std::time::Duration;
 

@@ -127,7 +127,7 @@ pub fn installed() -> Result<LockManager, LockError> {
             ConfigError::NoNodes => LockError::no_manager(
                 "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
                  `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
-                 server, see docs/guide/locks.md#test-a-real-server",
+                 server, see docs/guide/testing.md#test-a-real-server",
             ),
             error @ ConfigError::SharedTemplate { .. } => LockError::no_manager(error),
             error => {

@@ -1,6 +1,16 @@
 //! What the attribute's `once_per` derives from a function: the values in its key, its request, and its stored [result].
 //!
 //! All three are compared with stored values, so their encodings must never change.
+//!
+//! A value in the key must serialize as a string or an integer, and appears without quotes or escapes, so a newtype
+//! does not change the key. A lock `key` uses `Display` instead, to match other functions. Other types are risky even
+//! so: `time::Month` is `1` or `"January"`, depending on a feature that any crate can enable.
+//!
+//! The request includes the variables of a parameter's pattern. In it, `None` equals `Some(None)`. Only the standard
+//! `HashSet` with its default hasher is recognized as unordered.
+//!
+//! A borrow counts if the signature shows it, as in `&self`, `Option<&str>` or `Order<'_>`, but not inside a type
+//! parameter or `Self`. A `'static` reference is no borrow.
 
 pub(crate) mod result;
 

@@ -1,4 +1,15 @@
 //! The return types that `once_per` accepts, and their codecs.
+//!
+//! To find a `Result` in the type, each call first runs its deserializer without data. If an untagged enum or a custom
+//! deserializer hides the `Result`, an `Err` in it rolls back with `TransactionRefused`. A custom deserializer that
+//! unwraps its errors makes every call panic before its body runs.
+//!
+//! A function that cannot decline sets no savepoint. Its value is stored like `Ok(Ok(value))`, so it can gain a decline
+//! later, with a `Result` that is not in a newtype. After a newtype is added or removed, retries get `Unreadable`,
+//! unless the success type is a map or a `serde_json::Value`, in which case a stored decline replays as a success.
+//!
+//! In PostgreSQL, a decline after a failed statement returns `TransactionRefused`, so that a deadlock cannot become a
+//! final result.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};

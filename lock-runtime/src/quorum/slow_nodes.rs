@@ -2,6 +2,9 @@
 //!
 //! Waiters register on a key's first-ranked node and request the lock there first, so its latency delays every change
 //! of holder. A slow node is therefore ranked last for these requests. It still votes, and keeps its rank in a tie-break.
+//!
+//! If only some processes get slow responses from that node, the others slow down so that none starves. On a saturated
+//! key, a process can then wait 2 s for each turn.
 
 use std::time::Duration;
 

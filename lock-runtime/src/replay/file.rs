@@ -1,5 +1,16 @@
 //! The file of a replay test, which is stored format 12. Every later release must read it. Version 1 of the
 //! file, format 10, is the same without the optional facts of an entry.
+//!
+//! The file is sorted JSON, with a `version` and `entries`, which never expire. An entry has these fields:
+//!
+//! | Field | Value | Since version |
+//! |---|---|---|
+//! | `locks` | The other locks that any of its calls took | 1 |
+//! | `locks_of_every_call` | Those that all of its calls took | 2 |
+//! | `plain_lock` | `true` for a plain lock | 2 |
+//! | `record` | A result's idempotency record | 1 |
+//! | `remember_ms` | A result's `remember` | 2 |
+//! | `schedule` | A job's `cron` and zone, its period, or `tick` | 2 |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

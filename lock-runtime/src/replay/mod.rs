@@ -31,7 +31,23 @@ use file::Entries;
 /// `database` must be new for each run. This function creates `lock_claims_v1` there, loads the file's results, and runs
 /// `calls` in the [`scope`](LockManager::scope) of its own in-memory manager, on which every job is due. A replayed call
 /// does not run its body, so each call must work on the test's own inserts alone. No key or request may contain today's
-/// date or a random value. `docs/guide/payments.md` has an example.
+/// date or a random value. `docs/guide/testing.md` has an example.
+///
+/// It works with every driver, and each test needs its own file. It checks each job, each call with `once_per` or with
+/// `remember` and `database`, and each plain lock outside any other lock, except semaphores. It skips a call in the
+/// body of a function with a stored result, so also call that function directly. A function with `manager = …` must get
+/// the test's manager, from [`installed`](crate::installed) inside the calls. The manager has the real date, so if a
+/// job puts its due time into a payment's key, run the job with nothing to pay, and call that payment directly.
+///
+/// The test only adds to its file, and no flag accepts a change. After a deliberate change, delete the entry or field
+/// that the message names. It cannot see these edits:
+///
+/// - A new field of a result, if `skip_serializing_if` hides it, or another variant has a field of that name in the
+///   same place.
+/// - Another type for a field that is `null` in every recorded result.
+/// - A job that loses its `transaction`.
+/// - A renamed plain lock whose key another plain lock still takes, or the lock of a second attribute above the job's
+///   or the payment's.
 ///
 /// # Panics
 ///

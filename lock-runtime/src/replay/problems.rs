@@ -104,7 +104,7 @@ fn other_schedule(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     let now = call.schedule.as_ref().filter(|it| *it != recorded)?;
     Some(format!(
         "has the schedule `{}` instead of `{}`, so a run can be repeated or skipped. Restore it. If the change is \
-         deliberate, follow \"Change a schedule\" in docs/recipes/jobs.md, and then delete `schedule` from the entry.",
+         deliberate, follow \"Change a schedule\" in docs/operations/rollouts.md, and then delete `schedule` from the entry.",
         Escaped(now),
         Escaped(recorded)
     ))

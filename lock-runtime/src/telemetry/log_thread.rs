@@ -3,6 +3,8 @@
 //! Both are user code and may block, for example when standard output is a full pipe. A *report* is a closure that
 //! calls them. The thread that renews locks only queues its reports, and a dedicated thread runs them. All other
 //! threads run their reports immediately.
+//!
+//! The queue holds up to 16,384 events. A calling task logs its own events, such as `lock acquired`, directly.
 
 use super::contain_panic;
 use super::log;

@@ -1,4 +1,9 @@
 //! Prepares the command's environment variables.
+//!
+//! Without `--pass-nodes`, this removes `LOCK_NODES`, `LOCK_PASSWORD`, and each variable with `LOCK` or `REDIS` in its
+//! name whose value is a password from `LOCK_NODES`. `LOCK_DATABASE` is removed in any case if it contains `:`, `=` or
+//! `@`. A malicious command can still read all of them from `/proc`. With several keys, `LOCK_KEY` is the
+//! alphabetically first.
 
 use std::env;
 use std::process::Command;

@@ -35,7 +35,7 @@ lockctl exits with the command's status, or with one of these:
 
 const UNEXPANDED_KEY: &str = "--key contains ${…}, $(…) or {{…}}, so a variable was not filled in and all its values would \
     share one lock; define the variable, or expand it in a shell, with double quotes. If a job has run under this key, \
-    first record its last run under the corrected key, as docs/recipes/jobs.md shows for a move from another scheduler";
+    first record its last run under the corrected key, as docs/operations/rollouts.md shows for a move from another scheduler";
 
 #[derive(clap::Args)]
 #[command(after_help = AFTER_HELP, group = ArgGroup::new("schedule"))]

@@ -1,5 +1,14 @@
 //! Finds and signals the processes of one run. These are the command's process group and, on Linux, all descendants that
 //! have left it, such as `timeout` inside a script.
+//!
+//! - After a normal exit, background processes in the command's group are killed after one second, before the release.
+//!   Those in another group outlive the lock. A warning names both kinds despite `--quiet`, unless they are daemons.
+//! - If the command was signalled or stopped, or exits with 130, its descendants get a fifth of the TTL, or at least a
+//!   second, and are then killed. A warning names any that are still there after five more seconds.
+//! - A daemon, which has left the session, is not killed after `HUP`, `INT` or `QUIT`, nor if the command exits with 0
+//!   after `TERM`. A lost lock and `--max-hold` do stop it.
+//!
+//! As PID 1, `lockctl` also reaps orphans.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -2,6 +2,14 @@
 //!
 //! The signals are blocked, and a dedicated thread waits for them. Installing handlers instead would stop the command
 //! from inheriting ignored signals, such as SIGHUP under `nohup`.
+//!
+//! `HUP`, `INT`, `QUIT`, `TERM`, `USR1`, `USR2`, `ALRM`, `WINCH`, `TSTP` and `CONT` go to the command's process group.
+//! The first four also abort `--wait`, and end `--repeat` with status 0. On Linux, these four also reach descendants
+//! that have left the group, such as `timeout` in a script, but only `TERM` reaches a *daemon*, which has left the
+//! session.
+//!
+//! A program other than a shell that handles a signal must forward it to such children itself. If it also forwards it
+//! within the group, as `-- timeout 60 prog` does, `prog` gets it twice, so use `--max-hold` there.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Makes the command the terminal's foreground process group, as a shell does.
+//!
+//! Ctrl-Z also suspends renewal, so the command is killed if `fg` comes too late. Once the command has used the
+//! terminal, Ctrl-C ends `--repeat` only if the command dies from it or exits with 130.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};

@@ -103,7 +103,7 @@ async fn a_paused_job_runs_after_the_pause_is_ended() {
 async fn a_moved_job_skips_the_run_that_its_old_scheduler_made() {
     let site = Site::start(1);
     let locks = service(&site, SystemTime::now() - Duration::from_secs(5));
-    let page = include_str!("../../../docs/recipes/jobs.md");
+    let page = include_str!("../../../docs/operations/rollouts.md");
     site.assert(printed(page, "lockctl run --key cron:invoices"), 0);
     assert!(
         invoices(&locks, DEADLINE)
@@ -199,7 +199,7 @@ fn a_single_run_names_another_schedule_on_its_key() {
 #[tokio::test]
 async fn the_standby_for_supervisord_waits_and_takes_over() {
     let site = Site::start(1);
-    let page = include_str!("../../../docs/recipes/jobs.md");
+    let page = include_str!("../../../docs/reference/lockctl.md");
     let line = page.lines().find_map(|line| line.strip_prefix("command="));
     let line = line
         .unwrap()

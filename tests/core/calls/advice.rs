@@ -124,7 +124,7 @@ async fn the_guide_gets_an_http_status_out_of_anyhow() {
         .unwrap_err();
     assert_eq!(status(outage.into()), 503);
     assert_eq!(status(anyhow::anyhow!("declined")), 500);
-    let guide = include_str!("../../../docs/reference/stored-results.md");
+    let guide = include_str!("../../../docs/recipes/web-frameworks.md");
     assert!(
         guide.contains("error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)")
     );

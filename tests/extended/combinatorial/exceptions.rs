@@ -53,12 +53,12 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         applies: |story| each_overlap(story, |first, _| first.has_outlived_ttl),
     },
     Exception {
-        stated: ("docs/reference/jobs.md", "When a job runs twice"),
+        stated: ("docs/reference/scheduling.md", "When a job runs twice"),
         rules: &[TwoAnswers, RunsAgain],
         applies: |story| is_in_redis(story) && succeeded_during(story, "redis is away"),
     },
     Exception {
-        stated: ("docs/reference/jobs.md", "When a job runs twice"),
+        stated: ("docs/reference/scheduling.md", "When a job runs twice"),
         rules: &[RunsAgain],
         applies: |story| {
             let has_died = |call: &Call| call.replica == 0 && story.happened("the process ends");
@@ -93,7 +93,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         stated: (
-            "docs/reference/transactions.md",
+            "docs/reference/databases.md",
             "When a transaction ends early",
         ),
         rules: &[CommitsTwice],
@@ -113,7 +113,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         stated: (
-            "docs/reference/transactions.md",
+            "docs/reference/databases.md",
             "When a transaction ends early",
         ),
         rules: &[CommitsDespiteError],

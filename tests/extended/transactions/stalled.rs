@@ -1,4 +1,4 @@
-//! A database that is slow, briefly away or behind a paused pooler costs no more than `docs/reference/transactions.md` says.
+//! A database that is slow, briefly away or behind a paused pooler costs no more than `docs/reference/databases.md` says.
 
 use super::*;
 use futures_util::future::join_all;

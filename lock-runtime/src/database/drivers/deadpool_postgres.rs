@@ -1,4 +1,13 @@
 //! The driver for deadpool-postgres. It is also the shortest example of how to write a driver.
+//!
+//! In your own crate, wrap the pool in a newtype, leave out `UnnamedStatements` and the hidden methods that start with
+//! `__`, and build each error with `DatabaseError::new`. To run the driver test suite, install PostgreSQL 15 or later,
+//! add this repository's `lock-tests` crate with the `drivers` feature, implement `Driver` and call `driver_tests!`.
+//!
+//! A body cannot call `tx.transaction()`, because committing that would also commit the library's transaction, without
+//! its idempotency record. Without timeouts on the pool, a call waits for a connection for `wait` plus one `ttl` plus 2
+//! s, and `create_table` waits indefinitely. With them, the limit is `wait_timeout`, plus `recycle_timeout` for each
+//! idle connection, plus `create_timeout`.
 
 use std::error::Error as _;
 use std::mem::DropGuard;

@@ -3,6 +3,9 @@
 //! The only way to hold on to a connection is a `DatabaseTransaction`, which sends its own `BEGIN`, and a `ROLLBACK`
 //! when dropped. PostgreSQL warns about a `BEGIN` inside a transaction and a `ROLLBACK` outside one. A session
 //! therefore always keeps a transaction open, using an empty one between two real ones.
+//!
+//! Without `SeaORM`'s `runtime-tokio` feature, the library cannot close an unresponsive connection, which then occupies
+//! a pool slot until TCP times out.
 
 use std::mem::DropGuard;
 use std::sync::LazyLock;

@@ -1,4 +1,12 @@
 //! Finds edited result keys. A build must not gain a key while it loses one that has records, unless that one is retired.
+//!
+//! The table learns of a removal only when a build without that function starts. Until then, a new function looks like
+//! an edit of the removed one. So a removal goes unnoticed if a tenant's database was idle, if the function was the
+//! last one of its library or binary, or if an old replica was the last to start, which counts as a rollback.
+//!
+//! After a rollback to a retired key that has no records, that function's calls get `TransactionRefused`. Records that
+//! also fit the newer key do not count. Deploying the later build again fixes that. So does retiring the newer key, but
+//! retries of that key's payments then pay again.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,30 @@
 //!
 //! The *outlines* of the program's result keys are compared with [rows](known) that earlier builds have written. This file
 //! decides when: in `create_table`, or else before a manager's first call on each pool.
+//!
+//! The check covers functions with `database` and `once_per` or `remember`, and `cron` or `tick` jobs with
+//! `transaction`. It compares a build's keys with those of the last build of that library or binary to start, and with
+//! each function's earlier keys. Without `create_table`, it checks the prefix only if the manager is installed or comes
+//! from `from_env`.
+//!
+//! It cannot make the calls, as a replay test does, and a stricter rule would refuse correct deploys. It therefore
+//! misses these cases:
+//!
+//! - Placeholders are swapped or replaced, or the key comes from a constant or a helper, has no literal word, or is
+//!   given to the builder API.
+//! - A deploy or a rollback removes a function, and it later returns with another name and key. Or one deploy adds a
+//!   function, and the next removes the one that it replaces.
+//! - A function moves to another crate, or between `main.rs` and the library, as its key changes, and either no such
+//!   function stays behind or another binary starts first.
+//! - A function without records is renamed together with its key, and a rollback undoes that after the first payments.
+//! - A retired key returns, and is then edited. A warning reports a retired key that is in use.
+//! - The prefix and the key change together, and no unedited function has records. Or a crate is renamed together with
+//!   the prefix.
+//! - The service returns to a prefix under which it has run before, or the prefix changes while only functions with
+//!   `manager = …` have records.
+//! - The service runs on a manager for tests, such as `in_memory()`, or moves from one to a prefix.
+//! - Several schemas are behind one pool, because only the first is compared.
+//! - A process opens several pools of bb8 or a custom driver without `create_table`.
 
 mod edits;
 mod keys;

@@ -1,4 +1,7 @@
 //! Decides how long after a due time a replica calls its `cron` job, and so which replica goes first.
+//!
+//! The delay is at most one second, or a sixtieth of a catch-up window under a minute. A replica whose run has failed
+//! goes last. Jobs in one closure share their delay, so only jobs with their own `repeat` spread over the replicas.
 
 use std::time::{Duration, SystemTime};
 

@@ -2,6 +2,13 @@
 //!
 //! A renewal without a majority after `node_timeout` counts as failed, so its retry never waits for a dead server. If its
 //! votes arrive later, they still extend or end the lease.
+//!
+//! After `node_timeout`, a renewal is logged as failed, and retried unless the retry would only queue behind it. Its
+//! late responses still extend or end the lease, and are counted again in the metrics.
+//!
+//! A vanished lock is not reported after a forced release, a restart that the restart guard covers, or with
+//! `redis = optional`. After a handover, the last holder reports it. With `replicas=`, the report can be false, if the
+//! old primary restarts empty before Sentinel announces the new one.
 
 use std::time::{Duration, Instant};
 

@@ -9,6 +9,10 @@
 //!
 //! A marker carries its function's fencing token. A delayed deletion under that token therefore never removes a later
 //! function's marker, and a marker from before an operator cleared the result is ignored.
+//!
+//! On a frozen server, a point of no return fails, and its marker is withdrawn on the same connection. The key can
+//! still be left in doubt if a busy process exits before that server resumes, because Redis reads only the first few
+//! kilobytes from a closed connection.
 
 mod withdrawals;
 

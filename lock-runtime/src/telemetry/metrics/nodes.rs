@@ -1,4 +1,8 @@
 //! Per-node metrics. In-memory nodes have none.
+//!
+//! `lock_node_id` identifies a Cluster, or a server without a `run_id`, by its name. It is 0 while the node does not
+//! vote, and -1 once its manager is dropped. An idle process detects a failover by reading `INFO` every five seconds.
+//! If two managers share a node, dropping one sets `lock_node_up` to 0 for up to a second.
 
 use std::fmt;
 use std::sync::Arc;

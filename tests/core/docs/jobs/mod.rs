@@ -6,8 +6,9 @@ mod renamed;
 fn the_pages_print_these_recipes() {
     let pages = concat!(
         include_str!("../../../../docs/guide/jobs.md"),
+        include_str!("../../../../docs/guide/testing.md"),
         include_str!("../../../../docs/recipes/billing.md"),
-        include_str!("../../../../docs/recipes/jobs.md"),
+        include_str!("../../../../docs/recipes/job-patterns.md"),
         include_str!("../../../../docs/recipes/mailing.md"),
     );
     for recipe in [
@@ -281,6 +282,13 @@ mod sequence_and_fortnight {
     mod fortnight {
         use super::{step as prepare_payslips, *};
         include!("fortnight.rs");
+
+        #[tokio::test(start_paused = true)]
+        async fn it_runs_late_after_an_outage_of_days() {
+            until("06 12:00").await;
+            pod().scope(payroll()).await.unwrap();
+            assert_eq!(begun(), ["06 12:00"]);
+        }
 
         #[tokio::test(start_paused = true)]
         async fn it_runs_every_second_wednesday_on_new_pods() {

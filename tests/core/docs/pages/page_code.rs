@@ -3,25 +3,31 @@
 use super::text::{anchor, block, files, pages, read, repository};
 
 /// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 10] = [
+const EXCERPTS: [(&str, &[&str]); 11] = [
     (
         "docs/recipes/stored-cart.md",
         &["tests/extended/docs/transactions/stored_cart.rs"],
     ),
     (
-        "docs/guide/locks.md",
-        &["tests/extended/docs/real_servers/axum_app.rs"],
-    ),
-    (
-        "docs/guide/shutdown.md",
+        "docs/guide/testing.md",
         &[
-            "tests/extended/docs/payments/actix_handler.rs",
-            "tests/extended/docs/payments/failing_server.rs",
-            "tests/core/docs/shutdown/two_servers.rs",
+            "tests/extended/docs/real_servers/axum_app.rs",
+            "tests/orms/tests/orms/sqlx_test.rs",
         ],
     ),
     (
-        "docs/recipes/shutdown.md",
+        "docs/guide/deployment.md",
+        &["tests/core/docs/shutdown/two_servers.rs"],
+    ),
+    (
+        "docs/recipes/web-frameworks.md",
+        &[
+            "tests/extended/docs/payments/actix_handler.rs",
+            "tests/extended/docs/payments/failing_server.rs",
+        ],
+    ),
+    (
+        "docs/recipes/background-tasks.md",
         &[
             "tests/core/docs/shutdown/consumer.rs",
             "tests/core/docs/shutdown/startup.rs",
@@ -39,15 +45,11 @@ const EXCERPTS: [(&str, &[&str]); 10] = [
             "tests/extended/docs/transactions/bank.rs",
             "tests/extended/docs/transactions/transfer.rs",
             "tests/extended/docs/transactions/cart.rs",
-            "tests/orms/tests/orms/sqlx_test.rs",
         ],
     ),
     (
         "docs/reference/stored-results.md",
-        &[
-            "tests/extended/docs/transactions/long_debit.rs",
-            "tests/extended/docs/transactions/extended.rs",
-        ],
+        &["tests/extended/docs/transactions/extended.rs"],
     ),
     (
         "docs/recipes/card-payments.md",
@@ -58,14 +60,12 @@ const EXCERPTS: [(&str, &[&str]); 10] = [
         &[
             "tests/extended/docs/transactions/purchase.rs",
             "tests/extended/docs/transactions/withdraw.rs",
-            "tests/core/docs/pages/newcomer/slow/withdraw_test.rs",
         ],
     ),
     (
-        "docs/reference/transactions.md",
+        "docs/reference/databases.md",
         &[
             "tests/extended/docs/transactions/fee.rs",
-            "tests/extended/docs/transactions/rent.rs",
             "tests/orms/tests/orms/recipes.rs",
         ],
     ),

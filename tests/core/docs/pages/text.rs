@@ -186,18 +186,8 @@ fn every_documented_message_exists() {
     let quoted = quoted
         .filter(|text| !is_from_redis(text))
         .map(str::to_owned);
-    let from_rustc = [
-        "cannot find value tx",
-        "captured variable cannot escape FnMut closure body",
-        "is not general enough",
-        "use of moved value",
-        "future cannot be sent between threads safely",
-    ];
     let mut count = 0;
-    for message in messages
-        .chain(quoted)
-        .filter(|it| !from_rustc.contains(&&**it))
-    {
+    for message in messages.chain(quoted) {
         for part in message.split('…').map(|part| part.trim_matches([' ', ':'])) {
             count += 1;
             assert!(

@@ -4,7 +4,7 @@
 fn the_page_prints_these_recipes() {
     let page = concat!(
         include_str!("../../../../docs/recipes/blocking-work.md"),
-        include_str!("../../../../docs/recipes/schema-migrations.md")
+        include_str!("../../../../docs/recipes/lock-patterns.md")
     );
     for recipe in [include_str!("migration.rs"), include_str!("blocking.rs")] {
         assert!(page.contains(recipe), "{recipe}");

@@ -13,18 +13,20 @@ const BILLED: &str = "SELECT string_agg(tenant::text, ' ' ORDER BY tenant) FROM 
 
 fn five_tenants() -> Postgres {
     let postgres = Postgres::start();
-    postgres.query("CREATE TABLE tenants AS SELECT generate_series(1, 5) AS id");
-    postgres.query("ALTER TABLE tenants ADD PRIMARY KEY (id); CREATE TABLE invoices (tenant int REFERENCES tenants, day date NOT NULL, UNIQUE (tenant, day))");
-    postgres.query("CREATE TABLE debits (tenant int)");
+    let page = include_str!("../../../../docs/recipes/billing.md");
+    let (_, tables) = page.split_once("```sql\n").unwrap();
+    postgres.query(tables.split_once("```").unwrap().0);
+    postgres.query("INSERT INTO tenants SELECT generate_series(1, 5), '2024-12-31'");
+    postgres.query("CREATE TABLE debits (tenant int, day text)");
     postgres.query(lock_runtime::transaction::CREATE_TABLE);
     postgres
 }
 
 tokio::task_local!(static IS_BROKEN: bool);
 
-async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
-    let insert = sqlx::query("INSERT INTO debits VALUES ($1)");
-    insert.bind(tenant).execute(tx).await?;
+async fn debit(tx: &mut sqlx::PgConnection, tenant: i32, day: &str) -> anyhow::Result<()> {
+    let insert = sqlx::query("INSERT INTO debits VALUES ($1, $2)");
+    insert.bind(tenant).bind(day).execute(tx).await?;
     let is_broken = IS_BROKEN.try_get().unwrap_or(false);
     match tenant {
         2 if is_broken => {
@@ -64,6 +66,39 @@ async fn a_tenant_that_hangs_panics_or_fails_does_not_block_the_others() {
     run(false).await.unwrap();
     assert!(is_logged(["job succeeded", "inner_ran=3 inner_skipped=2"]));
     assert_eq!(postgres.query(BILLED), "1 2 3 4 5");
+}
+
+/// The 2nd has an invoice from a replica that does not advance `billed_through`, as during the upgrade.
+#[tokio::test]
+async fn a_later_night_bills_exactly_the_days_that_are_owed() {
+    let postgres = five_tenants();
+    let db = PgPool::connect(&postgres.url()).await.unwrap();
+    postgres.query("INSERT INTO invoices VALUES (2, '2025-01-02')");
+    postgres.query("UPDATE tenants SET billed_through = '2025-01-02' WHERE id = 3");
+    postgres.query("UPDATE tenants SET billed_through = '2025-01-31' WHERE id > 3");
+    let night = async |day: u64| {
+        let due = UNIX_EPOCH + Duration::from_secs(DUE + (day - 1) * 86_400);
+        let locks = LockManager::in_memory_at(due);
+        locks.scope(bill_all(db.clone())).await
+    };
+    let debits =
+        "SELECT string_agg(tenant || ':' || right(day, 1), ' ' ORDER BY tenant, day) FROM debits";
+    let dates = "SELECT string_agg(to_char(billed_through, 'DD'), ' ' ORDER BY id) FROM tenants";
+
+    postgres.query(
+        "ALTER TABLE debits ADD CONSTRAINT fails CHECK (tenant <> 1 OR day <> '2025-01-02')",
+    );
+    night(3).await.unwrap_err();
+    assert_eq!(postgres.query(debits), "2:1 2:3 3:3");
+    assert_eq!(postgres.query(dates), "31 03 03 31 31");
+
+    postgres.query("ALTER TABLE debits DROP CONSTRAINT fails");
+    night(4).await.unwrap();
+    assert_eq!(
+        postgres.query(debits),
+        "1:1 1:2 1:3 1:4 2:1 2:3 2:4 3:3 3:4"
+    );
+    assert_eq!(postgres.query(dates), "04 04 04 31 31");
 }
 
 fn replica(fleet: &Fleet, postgres: &Postgres, hangs_at: &str) -> Peer {

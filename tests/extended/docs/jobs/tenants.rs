@@ -57,18 +57,34 @@ async fn bill_all(db: PgPool) -> anyhow::Result<()> {
 )]
 async fn bill(db: &PgPool, tenant: i32, night: SystemTime) -> anyhow::Result<()> {
     // The time zone must be that of the job.
-    let invoice = sqlx::query(
-        "INSERT INTO invoices (tenant, day)
-         VALUES ($1, (to_timestamp($2) AT TIME ZONE 'Europe/Berlin')::date)
-         ON CONFLICT (tenant, day) DO NOTHING",
+    let due_day: String = sqlx::query_scalar(
+        "SELECT to_char(to_timestamp($1) AT TIME ZONE 'Europe/Berlin', 'YYYY-MM-DD')",
     )
-    .bind(tenant)
     .bind(night.duration_since(UNIX_EPOCH)?.as_secs_f64())
-    .execute(&mut *tx)
+    .fetch_one(&mut *tx)
     .await?;
 
-    if invoice.rows_affected() == 1 {
-        debit(tx, tenant).await?;
+    let days: Vec<String> = sqlx::query_scalar(
+        "INSERT INTO invoices (tenant, day)
+         SELECT id, billed_through + generate_series(1, $2::date - billed_through)
+         FROM tenants WHERE id = $1
+         ON CONFLICT (tenant, day) DO NOTHING
+         RETURNING to_char(day, 'YYYY-MM-DD')",
+    )
+    .bind(tenant)
+    .bind(&due_day)
+    .fetch_all(&mut *tx)
+    .await?;
+    for day in days {
+        debit(tx, tenant, &day).await?;
     }
+
+    sqlx::query(
+        "UPDATE tenants SET billed_through = greatest(billed_through, $2::date) WHERE id = $1",
+    )
+    .bind(tenant)
+    .bind(&due_day)
+    .execute(tx)
+    .await?;
     Ok(())
 }

@@ -10,9 +10,9 @@ include!("tenants.rs");
 
 static SHUTDOWN_STARTED: Notify = Notify::const_new();
 
-async fn debit(tx: &mut sqlx::PgConnection, tenant: i32) -> anyhow::Result<()> {
-    let insert = sqlx::query("INSERT INTO debits VALUES ($1)");
-    insert.bind(tenant).execute(tx).await?;
+async fn debit(tx: &mut sqlx::PgConnection, tenant: i32, day: &str) -> anyhow::Result<()> {
+    let insert = sqlx::query("INSERT INTO debits VALUES ($1, $2)");
+    insert.bind(tenant).bind(day).execute(tx).await?;
     if var("HANGS_AT") == Ok(tenant.to_string()) {
         println!("hanging");
         SHUTDOWN_STARTED.notified().await;

@@ -1,4 +1,4 @@
-//! The actix-web code of `docs/guide/shutdown.md`, with the work that `lock_tests::processes::stops` expects.
+//! The actix-web code of `docs/recipes/web-frameworks.md`, with the work that `lock_tests::processes::stops` expects.
 //!
 //! `examples/card-payments` builds this program, because that package compiles actix-web.
 

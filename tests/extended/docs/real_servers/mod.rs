@@ -1,4 +1,4 @@
-//! The layers of "Test a real server" in `docs/guide/locks.md`, with two servers in one process.
+//! The layers of "Test a real server" in `docs/guide/testing.md`, with two servers in one process.
 
 mod shop;
 
@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 include!("axum_app.rs");
 
-const PAGE: &str = include_str!("../../../../docs/guide/locks.md");
+const PAGE: &str = include_str!("../../../../docs/guide/testing.md");
 
 fn routes(db: PgPool) -> Router {
     let respond = async |State(db), uri: Uri| shop::respond(db, uri.path()).await;
@@ -58,7 +58,8 @@ async fn each_axum_server_has_its_own_manager() {
 
 #[tokio::test]
 async fn each_actix_server_has_its_own_manager() {
-    let layer = PAGE.split('`').find(|code| code.starts_with(".wrap_fn("));
+    let page = include_str!("../../../../docs/recipes/web-frameworks.md");
+    let layer = page.split('`').find(|code| code.starts_with(".wrap_fn("));
     assert!(include_str!("actix_servers.rs").contains(layer.unwrap()));
     let databases = [Postgres::start(), Postgres::start()];
     let mut command = example("actix_servers");
@@ -77,10 +78,10 @@ fn the_errors_of_a_test_without_the_layer_name_its_section() {
     lock_runtime::install(LockManager::in_memory()).unwrap();
     let second = lock_runtime::install(LockManager::in_memory()).unwrap_err();
 
-    assert!(PAGE.contains("\n### Test a real server\n"));
+    assert!(PAGE.contains("\n## Test a real server\n"));
     for error in [missing.to_string(), second.to_string()] {
         assert!(
-            error.contains("docs/guide/locks.md#test-a-real-server"),
+            error.contains("docs/guide/testing.md#test-a-real-server"),
             "{error}"
         );
     }

@@ -1,4 +1,4 @@
-//! The recipes of `docs/reference/transactions.md` for sqlx.
+//! The recipes of `docs/reference/databases.md` for sqlx.
 
 #[path = "../../../../examples/drivers/sqlx.rs"]
 mod code;
@@ -11,7 +11,7 @@ const MIGRATION: &str = include_str!("../../../../lock-runtime/migrations/lock_c
 
 #[test]
 fn the_table_for_existing_code_has_the_lines_that_are_tested() {
-    let page = include_str!("../../../../docs/reference/transactions.md");
+    let page = include_str!("../../../../docs/reference/databases.md");
     let tested = include_str!("../../../../examples/drivers/sqlx.rs");
     for line in [
         "execute(&mut *tx)",

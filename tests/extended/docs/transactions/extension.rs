@@ -1,4 +1,4 @@
-//! The printed types extend the debit in its long form, and both versions return each other's results.
+//! These types extend the debit in its long form, and both versions return each other's results.
 
 use crate::transactions::*;
 use lock_runtime::{IdempotencyKey, distributed_lock};

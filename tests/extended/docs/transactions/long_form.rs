@@ -1,4 +1,4 @@
-//! Deployed payments and webhooks keep the long form of `docs/reference/stored-results.md`.
+//! Deployed payments and webhooks keep the long form with `transaction`, which earlier manuals taught.
 
 use std::assert_matches;
 

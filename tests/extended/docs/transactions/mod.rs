@@ -69,7 +69,7 @@ fn the_pages_print_these_recipes() {
         include_str!("../../../../docs/guide/payments.md"),
         include_str!("../../../../docs/recipes/fencing.md"),
         include_str!("../../../../docs/recipes/outbox.md"),
-        include_str!("../../../../docs/recipes/totals.md"),
+        include_str!("../../../../docs/recipes/lock-patterns.md"),
         include_str!("../../../../docs/recipes/webhooks.md"),
     );
     for (page, recipe) in [

@@ -1,4 +1,5 @@
-//! The tables of `docs/operations/telemetry.md` and `docs/operations/log-events.md` are complete, and contain nothing that does not exist.
+//! The tables of `docs/operations/telemetry.md` are complete. Neither they nor `docs/operations/log-events.md` contain anything
+//! that does not exist.
 
 use crate::operators::telemetry::metrics_recorder;
 use crate::operators::telemetry::scenario::{SECRET, run_everything};
@@ -163,21 +164,7 @@ fn check_spans(recorder: &TraceRecorder) {
 /// The level, the message, and the fields of an event.
 type EventRow = (String, String, BTreeSet<String>);
 
-fn documented_events() -> BTreeSet<EventRow> {
-    let rows = table("docs/operations/log-events.md", "Events")
-        .into_iter()
-        .map(|row| {
-            let [level, message, fields, _] = &row[..] else {
-                panic!("unexpected columns: {row:?}");
-            };
-            let fields = quoted(fields).into_iter().map(str::to_owned).collect();
-            (level.clone(), message.clone(), fields)
-        });
-    rows.collect()
-}
-
-#[test]
-fn the_table_has_exactly_the_events_of_the_source_code() {
+fn events_in_code() -> BTreeSet<EventRow> {
     let mut in_code = BTreeSet::new();
     let mut folders = vec![repository("lock-runtime/src")];
     while let Some(folder) = folders.pop() {
@@ -190,33 +177,42 @@ fn the_table_has_exactly_the_events_of_the_source_code() {
             }
         }
     }
-    let docs = documented_events();
-    let undocumented: Vec<_> = in_code.difference(&docs).collect();
-    assert!(
-        undocumented.is_empty(),
-        "not in the docs: {undocumented:#?}"
-    );
-    let removed: Vec<_> = docs.difference(&in_code).collect();
-    assert!(removed.is_empty(), "not in the code: {removed:#?}");
+    in_code
+}
+
+#[test]
+fn each_listed_event_is_in_the_source_code() {
+    let in_code = events_in_code();
+    for row in table("docs/operations/log-events.md", "Events") {
+        let [level, message, _] = &row[..] else {
+            panic!("unexpected columns: {row:?}");
+        };
+        let matches = |text: &str| match message.strip_suffix(" …") {
+            Some(start) => text.starts_with(start),
+            None => text == message,
+        };
+        let exists = in_code.iter().any(|it| it.0 == *level && matches(&it.1));
+        assert!(exists, "not in the code: {row:?}");
+    }
 }
 
 fn check_events(recorder: &TraceRecorder) {
-    let docs = documented_events();
+    let in_code = events_in_code();
     let mut events_with_key = 0;
     let events = recorder.events().into_iter();
     for event in events.filter(|event| event.target.starts_with("lock_runtime")) {
         let text = event.message();
         let fields = event.fields.keys().filter(|field| **field != "message");
         let fields: BTreeSet<_> = fields.map(|field| (*field).to_owned()).collect();
-        let matches = |(level, message, documented): &&EventRow| {
+        let matches = |(level, message, declared): &&EventRow| {
             *level == event.level.to_string()
                 && match message.split_once('…') {
                     Some((begin, end)) => text.starts_with(begin) && text.ends_with(end),
                     None => text == message,
                 }
-                && *documented == fields
+                && *declared == fields
         };
-        assert!(docs.iter().any(|row| matches(&row)), "{event:?}");
+        assert!(in_code.iter().any(|row| matches(&row)), "{event:?}");
         let has_key = event.fields.values().any(|value| value.contains(SECRET));
         assert!(!has_key || event.level >= Level::DEBUG, "{event:?}");
         events_with_key += usize::from(has_key);

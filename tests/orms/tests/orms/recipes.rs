@@ -1,4 +1,4 @@
-//! The functions for both ORMs in `docs/reference/transactions.md`.
+//! The functions for both ORMs in `docs/reference/databases.md`.
 
 use anyhow::Result;
 use diesel::ExpressionMethods;

@@ -1,4 +1,4 @@
-//! The tests of `docs/guide/payments.md`, with that page's `debit` and handler. `main.rs` runs them with a server.
+//! The tests of `docs/guide/testing.md`, with the guide's `debit` and handler. `main.rs` runs them with a server.
 
 #![expect(
     dead_code,

@@ -3,6 +3,12 @@
 //! The slot map is refreshed every 30 seconds, and whenever it may be stale, such as after a lost connection or a
 //! `MOVED` redirect. Responses with an outdated epoch are used only as a last resort. A server without slots is
 //! dropped, unless a recent redirect pointed to it or the next refresh may need to query it.
+//!
+//! While a slot migrates, usually for a few milliseconds, its free locks cannot be acquired with a fencing token, so
+//! its jobs cannot start. Waiters for a key that has already moved get no notification, and detect its release by
+//! polling.
+//!
+//! Releases on a Cluster always use the script, even if the servers have `DELEX` or `DELIFEQ`.
 
 mod route;
 mod survey;

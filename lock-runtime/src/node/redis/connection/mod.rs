@@ -7,6 +7,16 @@
 //! On Unix, a caller writes its lock request directly to an idle plain TCP connection, which avoids waking the task.
 //! Under load the task is faster, because it batches many requests into one system call. Writing is therefore also left
 //! to the task just after many callers have received their responses.
+//!
+//! A connection with direct writes uses two file descriptors. The only blocking command is the `WAIT` of `replicas=`,
+//! which briefly holds up all others.
+//!
+//! redis-rs's `MultiplexedConnection` pipelines requests too, but version 1.8 does not fit a lock for three reasons:
+//!
+//! - By default, it discards a queued request whose caller is gone, so a cancelled call could lose its release.
+//! - It has no limit on the size of a response, so a large value under a lock's key would be read into memory.
+//! - Its `ConnectionManager` reconnects without a hook for reading `INFO`, so a restarted server could vote before the
+//!   restart is detected.
 
 mod address;
 mod answers;

@@ -35,6 +35,15 @@ use files::Source;
 ///
 /// Requires the `tls` or `tls-aws-lc-rs` feature. See [which to choose](crate#tls).
 ///
+/// With `pin=`, the server must present a certificate from that file and hold its private key, and names and dates are
+/// ignored. Fetch it on a trusted network, with
+/// `openssl s_client -connect host:port </dev/null | openssl x509 >server.pem`, and add a new certificate to the file
+/// before you rotate it.
+///
+/// `server_name=` applies to all servers and sentinels of the node. Alternatively, have them announce their names, with
+/// `cluster-announce-hostname` or `sentinel announce-hostnames yes`. Certificates must be X.509 v3. The library uses
+/// the crypto provider that you install, and never installs one itself.
+///
 /// # Examples
 ///
 /// ```

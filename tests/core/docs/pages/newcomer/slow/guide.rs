@@ -8,6 +8,7 @@ use lock_tests::{DEADLINE, Fleet, Postgres, eventually, eventually_async};
 const DEPLOYMENT: &str = "docs/guide/deployment.md";
 const JOBS: &str = "docs/guide/jobs.md";
 const LOCKS: &str = "docs/guide/locks.md";
+const TESTING: &str = "docs/guide/testing.md";
 const TRANSACTIONS: &str = "docs/guide/transactions.md";
 
 #[tokio::test]
@@ -130,14 +131,14 @@ fn assert_tests_pass(project: &Project, postgres: &Postgres) {
     let rust = |page, heading| block(page, heading, "rust");
     let withdraw = |language| block(TRANSACTIONS, "Run a function in a transaction", language);
     let modules = [
-        ("locks", rust(LOCKS, "Test your code")),
+        ("locks", rust(TESTING, "Test a lock")),
         (
             "router",
-            rust(LOCKS, "Lock a web handler") + &rust(LOCKS, "Test a router or a spawned task"),
+            rust(LOCKS, "Lock a web handler") + &rust(TESTING, "Test a router or a spawned task"),
         ),
         (
             "job",
-            rust(JOBS, "Run a cron job on one replica") + &rust(JOBS, "Test a job"),
+            rust(JOBS, "Run a cron job on one replica") + &rust(TESTING, "Test a job"),
         ),
         (
             "transaction",
