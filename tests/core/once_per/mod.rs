@@ -371,5 +371,5 @@ async fn a_decline_after_an_early_end_in_sqlite_is_not_stored() {
     let stored =
         "SELECT CAST(substr(receipt, 1, 6) AS TEXT) FROM lock_claims_v1 WHERE receipt IS NOT NULL";
     let stored: Vec<String> = sqlx::query_scalar(stored).fetch_all(&db).await.unwrap();
-    assert_eq!(stored, ["1 mark"; 2]);
+    assert_eq!(stored, ["1 mark"], "only the commit leaves a marker");
 }

@@ -115,6 +115,18 @@ async fn a_commit_after_an_early_end_leaves_a_doubt_on_sqlite() {
 }
 
 #[tokio::test]
+async fn a_marker_that_sqlite_rejects_is_logged() {
+    lock_tests::logs::capture();
+    let (_directory, db) = sqlite().await;
+    let trigger = "CREATE TRIGGER no_marker BEFORE INSERT ON lock_claims_v1 WHEN NEW.receipt IS NOT NULL BEGIN SELECT RAISE(FAIL, 'no'); END";
+    sqlx::query(trigger).execute(&db).await.unwrap();
+
+    call(&db, "pay", "ROLLBACK", true).await.unwrap_err();
+    let line = "ERROR message=transaction ended early, and a retry may repeat its work";
+    assert!(lock_tests::logs::captured().contains(line));
+}
+
+#[tokio::test]
 async fn the_mark_replaces_no_result_on_sqlite() {
     let (_directory, db) = sqlite().await;
     let other_call = "COMMIT; UPDATE lock_claims_v1 SET receipt = CAST('1 result - null' AS BLOB), receipt_ends_ms = expires_ms";

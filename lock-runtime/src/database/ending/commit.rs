@@ -24,7 +24,7 @@ pub(crate) async fn commit(
     let limits = Limits::of(lease.context(), &lease.plan);
     if matches!(&json, Some(Ok(json)) if decline::is_decline(&lease.plan, json)) {
         let undone = limits.with_timeout(decline::undo_body(session)).await;
-        check_step(undone, session, lease).await?;
+        check_step(undone, session, lease, false).await?;
     }
     write_record(session, rows, lease, json, limits).await?;
     send_commit(session, lease, limits).await
@@ -45,7 +45,7 @@ async fn write_record(
                 lease.key().clone(),
                 format!("its result cannot be stored: {reason}"),
             );
-            return Err(roll_back_after(error, lease, session).await);
+            return Err(roll_back_after(error, lease, session, false).await);
         }
     };
 
@@ -53,7 +53,8 @@ async fn write_record(
     let ended = limits
         .with_timeout(rows.end(session, &receipt, ttl.as_millis()))
         .await;
-    check_step(ended, session, lease).await
+    let has_lost_claim = matches!(ended, Ok(Ok(Err(_))));
+    check_step(ended, session, lease, has_lost_claim).await
 }
 
 /// The outcome of a step between the body and the commit. The outer error is a timeout.
@@ -64,6 +65,7 @@ async fn check_step(
     outcome: StepOutcome,
     session: &mut impl Session,
     lease: &LeaseInner,
+    has_lost_claim: bool,
 ) -> Result<(), LockError> {
     let key = lease.key().clone();
     let is_rejected = matches!(&outcome, Ok(Err(error)) if error.code.is_some());
@@ -74,7 +76,7 @@ async fn check_step(
     };
 
     if is_rejected || may_leave_transaction_open(&error) {
-        return Err(roll_back_after(error, lease, session).await);
+        return Err(roll_back_after(error, lease, session, has_lost_claim).await);
     }
     Err(error)
 }
@@ -119,8 +121,8 @@ async fn roll_back_after(
     error: LockError,
     lease: &LeaseInner,
     session: &mut impl Session,
+    has_lost_claim: bool,
 ) -> LockError {
-    let has_lost_claim = matches!(error, LockError::Lost { .. });
     match roll_back(lease, session, has_lost_claim).await {
         Rollback::NotCommitted => error,
         Rollback::EndedEarly => lease.lost(ENDED_EARLY_REASON),
@@ -144,9 +146,9 @@ pub(crate) async fn roll_back(
     let limits = Limits::of(lease.context(), &lease.plan);
     if session.dialect() == Dialect::Sqlite && lease.plan.stored().is_some() {
         let has_ended = early_end::mark_and_roll_back(session, lease, has_lost_claim);
-        return match limits.with_timeout(has_ended).await {
-            Ok(Ok(true)) => Rollback::EndedEarly,
-            _ => Rollback::NotCommitted,
+        return match discard_on_timeout(limits.with_timeout(has_ended).await, session) {
+            Ok(true) => Rollback::EndedEarly,
+            Ok(false) | Err(_) => Rollback::NotCommitted,
         };
     }
     let rolled_back = match early_end::has_ended_early(session, lease).await {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::standby;
+use crate::database::failure::Cause;
 use crate::database::limits::{Limits, discard_on_timeout};
 use crate::database::receipt::{Mark, Stored, split_number};
 use crate::database::statements::{MARK_EARLY_END, PROBE_TRANSACTION};
@@ -49,16 +50,18 @@ pub(super) async fn has_ended_early(
 pub(super) async fn mark_in_doubt(session: &mut impl Session, lease: &LeaseInner) {
     let limits = Limits::of(lease.context(), &lease.plan);
     let marked = limits.with_timeout(write_mark(session, lease)).await;
-    let name = lease.name();
     match discard_on_timeout(marked, session) {
         Ok(()) => no_return::report_doubt(lease, REASON),
-        Err(error) => {
-            if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
-                log!(error, name, %error, left_out, "transaction ended early, and a retry may repeat its work");
-            }
-        }
+        Err(error) => report_missing_mark(lease, &error),
     }
     session.discard();
+}
+
+fn report_missing_mark(lease: &LeaseInner, error: &DatabaseError) {
+    let name = lease.name();
+    if let Some(left_out) = CALL_LINES.may_log(name, "ended early") {
+        log!(error, name, %error, left_out, "transaction ended early, and a retry may repeat its work");
+    }
 }
 
 async fn write_mark(session: &mut impl Session, lease: &LeaseInner) -> Result<(), DatabaseError> {
@@ -103,8 +106,18 @@ pub(super) async fn mark_and_roll_back(
 
     let marked = session.query(&MARK_EARLY_END, &parameters).await;
     let rolled_back = session.rollback().await;
-    if marked?.is_none() {
-        return rolled_back.map(|()| false);
+    let owner = match marked {
+        Ok(Some(owner)) => owner,
+        // An open transaction would still have the database's lock.
+        Err(error) if has_lost_claim || Cause::of(&error) == Cause::Locked => {
+            report_missing_mark(lease, &error);
+            return Ok(true);
+        }
+        Ok(None) | Err(_) => return Ok(false),
+    };
+    // The usual case needs no read, which could wait for another call in a shared cache.
+    if rolled_back.is_ok() && !matches!(&*owner, b"none" | b"ended") {
+        return Ok(false);
     }
 
     let read = &Dialect::Sqlite.receipts().read;

@@ -1,5 +1,5 @@
--- Stores the in-doubt marker $2 for the key $1, for $3 milliseconds, unless the key has an unexpired record. Returns a
--- row if it has done so. The caller rolls back afterwards, so the marker stays only if the transaction had ended.
+-- Stores the in-doubt marker $2 for the key $1, for $3 milliseconds, unless the key has an unexpired record. Returns the
+-- row's owner if it has done so. The caller rolls back afterwards, so the marker stays only if the transaction had ended.
 --
 -- SQLite ends a transaction by itself after some failed writes, and a body that returns that error has committed
 -- nothing. So the marker needs a last write that changed a row, or a body that has continued to its end ($4 is not
@@ -12,4 +12,4 @@ ON CONFLICT (key) DO UPDATE SET
     receipt = excluded.receipt,
     receipt_ends_ms = excluded.receipt_ends_ms
 WHERE (claim.receipt_ends_ms > {now_ms}) IS NOT TRUE
-RETURNING CAST('-' AS BLOB)
+RETURNING owner
