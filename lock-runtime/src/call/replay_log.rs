@@ -49,7 +49,10 @@ pub(super) fn begin(manager: &ManagerInner, options: &LockOptions) {
     call.locks_of_every_call.retain(|it| locks.contains(it));
     call.locks.extend(locks);
     call.function = options.name;
-    call.schedule = schedule(options);
+    call.schedule = match (call.schedule.take(), schedule(options)) {
+        (Some(known), Some(own)) if !known.contains(&own) => Some(format!("{known} and {own}")),
+        (known, own) => known.or(own),
+    };
     let remember = options.remember.iter().map(|it| it.ttl.as_millis());
     let remember = remember.filter_map(|it| u64::try_from(it).ok());
     call.remember_ms = remember.chain(call.remember_ms).min();

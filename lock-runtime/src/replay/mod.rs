@@ -43,11 +43,14 @@ use file::Entries;
 /// that the message names. It cannot see these edits:
 ///
 /// - A new field of a result, if `skip_serializing_if` hides it, or another variant has a field of that name in the
-///   same place.
-/// - Another type for a field that is `null` in every recorded result.
-/// - A job that loses its `transaction`.
+///   same place. Calls of the builder API count as one function here, unless they have a `name`.
+/// - Another type for a field that is `null` in every recorded result, or another meaning of a value. Assert the
+///   values.
+/// - A job that loses its `transaction`, or gets another `tick` expression.
 /// - A renamed plain lock whose key another plain lock still takes, or the lock of a second attribute above the job's
 ///   or the payment's.
+/// - A lock that one copy of a payment loses, if that copy lacked it when it was recorded. To record it, delete the
+///   entry's `locks_of_every_call`.
 ///
 /// # Panics
 ///

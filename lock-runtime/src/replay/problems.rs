@@ -85,7 +85,8 @@ fn lost_locks(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     Some(format!(
         "no longer locks {lost}, so old and new replicas would not exclude each other. Restore that lock key. \
          {IF_DELIBERATE}, and then delete only that lock key from the entry: from \
-         `locks_of_every_call` if some calls still take it, and otherwise from `locks` too."
+         `locks_of_every_call` if some calls still take it, and otherwise from `locks` too. Do the same if you have only added a call that takes fewer locks, \
+         such as a stored cart's retry."
     ))
 }
 
@@ -119,7 +120,8 @@ fn unrecorded_fields(key: &str, observed: &Observed, records: &Records) -> Optio
     Some(format!(
         "replays a value with {}, which no recorded result of its function has, so this test could not see a later edit \
          there. Keep this call, and add one with a new id, whose result has a value there. If you have renamed a field, \
-         restore its name with `#[serde(rename = \"old_name\")]` instead.",
+         restore its name with `#[serde(rename = \"old_name\")]` instead. If no call can return such a value any more, add \
+         the field to the JSON in this entry's `record`.",
         listed(fields.iter())?
     ))
 }
@@ -145,7 +147,8 @@ pub(super) fn of_unused(recorded: &Entries, observed: &Observed) -> Option<Strin
          and new replicas do not exclude each other. Restore the key. {IF_DELIBERATE}, and then delete that entry. If no \
          key was edited, check the test: a call may be missing, have today's date or a random value in its key, use \
          another manager or database, or be spawned by a body that the replay has skipped, or two tests may share the \
-         file."
+         file. Also delete the entry of a plain lock that is now taken by a payment or inside another lock, and leave out \
+         a call that takes one only after a fresh result."
     ))
 }
 

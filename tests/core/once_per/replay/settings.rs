@@ -69,6 +69,14 @@ async fn another_schedule_or_zone_fails() {
         .assert_fails(async |_| periodic(HOUR).await, &parts("`every 1h`"))
         .await;
 
+    let one_copy = async |_: &SqlitePool| {
+        report("0 4 * * *", "UTC", HOUR).await?;
+        report("0 3 * * *", "UTC", HOUR).await
+    };
+    recording
+        .assert_fails(one_copy, &parts("`cron 0 4 * * * in UTC and"))
+        .await;
+
     recording.edit("replay-job:report", |entry| drop(entry.remove("schedule")));
     recording.assert_adds(async |_| periodic(HOUR).await).await;
     let parts = ["`every 2h` instead of `every 1h`"];

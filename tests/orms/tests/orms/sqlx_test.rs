@@ -43,10 +43,13 @@ async fn deployed_payments_still_replay(db: PgPool) -> anyhow::Result<()> {
 
     let bank = Bank { pool: db.clone() };
     let calls = async {
-        for (id, cents, status) in [("a1", 30, 200), ("a2", 900, 402)] {
+        for (id, cents, status, balance) in [("a1", 30, 200, "70"), ("a2", 900, 402, "")] {
             let (customer, order) = (Extension(Customer(7)), Json(Order { cents }));
             let response = purchase(State(bank.clone()), customer, id.parse()?, order).await?;
+
             assert_eq!(response.status(), status);
+            let body = axum::body::to_bytes(response.into_body(), 1024).await?;
+            assert_eq!(body, balance);
         }
         anyhow::Ok(())
     };
