@@ -1,7 +1,8 @@
 //! Records the calls with `remember`, and checks these guarantees for each key:
 //!
 //! - Once a majority has confirmed a result, no body starts with a valid lease.
-//! - Once a body has succeeded with a valid lease, no other body starts before that lease would expire.
+//! - Once a body has succeeded with a valid lease, no other body starts before that lease would expire. That does not
+//!   apply if its call ends in `InDoubt`, because its result would replace an earlier body's marker.
 //! - All callers get the same result, unless their process counted it as unconfirmed.
 //! - Every result comes from a body that succeeded.
 //! - No two values are proposed under one fencing token.
@@ -28,6 +29,8 @@ pub(super) struct Body {
     pub(super) began_at: u64,
     pub(super) has_lease: bool,
     pub(super) has_succeeded: bool,
+    /// Whether it has succeeded without a point of no return, after a node had stored a marker for its key.
+    pub(super) may_be_in_doubt: bool,
     /// The time from the body's success until its lease would expire. Empty if the body has not succeeded.
     pub(super) rest_of_lease: Range<u64>,
 }
@@ -129,8 +132,12 @@ impl History {
         }
         let mut bodies = self.bodies.iter().enumerate();
         let (_, again) = bodies.find(|(id, body)| {
-            let overtakes = |earlier: &Body| earlier.rest_of_lease.contains(&body.began_at);
-            body.has_lease && self.bodies[..*id].iter().any(overtakes)
+            let overtakes = |(id, earlier): (BodyId, &Body)| {
+                let was_returned = self.returned.iter().any(|it| it.body == id);
+                earlier.rest_of_lease.contains(&body.began_at)
+                    && (was_returned || !earlier.may_be_in_doubt)
+            };
+            body.has_lease && self.bodies[..*id].iter().enumerate().any(overtakes)
         })?;
         Some(format!("runs again although no lock was lost: {again:?}"))
     }

@@ -157,6 +157,7 @@ impl Worker {
                 began_at: clock.now(),
                 has_lease: !lease.remaining().is_zero(),
                 has_succeeded: false,
+                may_be_in_doubt: false,
                 rest_of_lease: 0..0,
             };
             let id = record(&shared, &name, |history| {
@@ -175,6 +176,8 @@ impl Worker {
             record(&shared, &name, |history| {
                 history.bodies[id].has_succeeded = plan.succeeds;
                 if plan.succeeds {
+                    history.bodies[id].may_be_in_doubt =
+                        plan.point.is_none() && !history.marks.stored.is_empty();
                     history.bodies[id].rest_of_lease = clock.now()..clock.now() + left;
                 }
             });
