@@ -2,6 +2,9 @@
 //!
 //! They have a local queue of their own, so they never wait behind a call that is waiting for the nodes. No turn passes
 //! between the two queues, so a grant that exists on no node cannot reach a call that needs Redis.
+//!
+//! The warning about a function that needs Redis on the same key detects only calls that meet on one manager, and no
+//! semaphores.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

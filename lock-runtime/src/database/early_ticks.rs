@@ -1,5 +1,7 @@
 //! Rejects ticks from a clock that runs ahead. Without Redis to reject such a tick, one commit would make the job skip
 //! every run until that time.
+//!
+//! SQLite shares the service's clock, so it cannot detect this.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -10,7 +10,7 @@ fn output_of(schedule: &str, script: &str) -> String {
     // This makes the job due now, and not again during the test.
     let hour = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600 % 24;
     let line = line.unwrap().replace(schedule, &format!("0 {hour} * * *"));
-    let line = line.replacen(" -- ", " --catch-up 25h -- ", 1);
+    let line = line.replace("--catch-up 3h", "--catch-up 25h");
     let line = line.replace("/srv/shop", ".").replace("/shared", ".");
     let script = format!(
         r#"set -e

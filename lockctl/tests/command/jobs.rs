@@ -172,7 +172,8 @@ async fn crontab_lines_that_shared_a_flock_both_run() {
     let start = |schedule: &str, program: &str, script: &str| {
         let line = page.lines().find_map(|line| line.strip_prefix(schedule));
         // This makes the job due at any time of day.
-        let line = line.unwrap().replacen(" -- ", " --catch-up 25h -- ", 1);
+        let line = line.unwrap().replace(" --catch-up 3h", "");
+        let line = line.replacen(" -- ", " --catch-up 25h -- ", 1);
         Peer::start(site.shell(&line.replace(program, script)))
     };
     let script = "sh -c 'echo held; read line'";

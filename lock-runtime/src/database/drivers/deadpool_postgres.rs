@@ -8,6 +8,8 @@
 //! its idempotency record. Without timeouts on the pool, a call waits for a connection for `wait` plus one `ttl` plus 2
 //! s, and `create_table` waits indefinitely. With them, the limit is `wait_timeout`, plus `recycle_timeout` for each
 //! idle connection, plus `create_timeout`.
+//!
+//! `RecyclingMethod::Clean` keeps prepared statements. Version 0.15 differs from 0.14.2 only in `Config`.
 
 use std::error::Error as _;
 use std::mem::DropGuard;
