@@ -1,7 +1,7 @@
 //! What a payment writes to PostgreSQL, and which writes of the previous payment it sees.
 
 use super::*;
-use lock_tests::{DEADLINE, Fleet, eventually};
+use lock_tests::{DEADLINE, Fleet, eventually, eventually_async};
 use tokio::sync::oneshot;
 
 #[distributed_lock(key = "account:{id}", once_per = "write:{id}", ignore = [time], remember = time, database = db, transaction = tx)]
@@ -104,9 +104,17 @@ async fn now_precedes_the_previous_payment_only_if_a_call_has_waited_for_its_row
     }
 
     let at_row = || until(&postgres, WAITING, "1");
-    assert_eq!(second_sees!(unused, alone(), alone(), at_row()), (0, 1));
+    // A waiting call begins a new transaction every 250 ms. If the first commit falls between two of those, `now()`
+    // follows it, so the round is repeated.
+    let has_missed_it = |(before_now, before_statement)| {
+        assert_eq!(before_statement, 1);
+        before_now == 0
+    };
+    let round = || async { has_missed_it(second_sees!(unused, alone(), alone(), at_row())) };
+    eventually_async(DEADLINE * 3, "`unused` misses the entry", round).await;
     let down = LockManager::unavailable;
-    assert_eq!(second_sees!(optional, down(), down(), at_row()), (0, 1));
+    let round = || async { has_missed_it(second_sees!(optional, down(), down(), at_row())) };
+    eventually_async(DEADLINE * 3, "`optional` misses the entry", round).await;
 
     let fleet = Fleet::start(1);
     let (one, other) = (fleet.patient_manager().await, fleet.patient_manager().await);
