@@ -48,7 +48,7 @@ pub(super) fn read(path: &Path) -> io::Result<Entries> {
     };
     let text = text.trim_start_matches('\u{feff}');
     if text.contains("\n=======") {
-        let reason = "it has a merge conflict. Remove the markers, and keep the entries of both sides, each with all its fields";
+        let reason = "it has a merge conflict. Keep the entries of both sides. Git may have mixed two entries, so copy each one whole from its branch";
         return Err(io::Error::other(reason));
     }
     let file: Value = serde_json::from_str(text)?;

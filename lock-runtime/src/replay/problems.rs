@@ -9,7 +9,8 @@ use crate::database::test_table::Records;
 use crate::error::LockError;
 use crate::util::fmt::{Escaped, HumanDuration};
 
-const IF_DELIBERATE: &str = "If the change is deliberate, follow docs/operations/rollouts.md";
+const IF_DELIBERATE: &str =
+    "If the change is deliberate, follow the library's docs/operations/rollouts.md";
 
 fn listed<'a>(keys: impl Iterator<Item = &'a String>) -> Option<String> {
     let keys: Vec<_> = keys.map(|key| format!("`{}`", Escaped(key))).collect();
@@ -96,7 +97,7 @@ fn shorter_remember(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     let [recorded, now] = [recorded, now].map(|it| HumanDuration(Duration::from_millis(it)));
     Some(format!(
         "has a `remember` of {now} instead of {recorded}, so a later retry would pay twice. Restore it. If no client \
-         retries after {now}, delete `remember_ms` from the entry."
+         retries after {now}, delete `remember_ms` and the comma before it from the entry."
     ))
 }
 
@@ -105,7 +106,8 @@ fn other_schedule(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     let now = call.schedule.as_ref().filter(|it| *it != recorded)?;
     Some(format!(
         "has the schedule `{}` instead of `{}`, so a run can be repeated or skipped. Restore it. If the change is \
-         deliberate, follow \"Change a schedule\" in docs/operations/rollouts.md, and then delete `schedule` from the entry.",
+         deliberate, follow \"Change a schedule\" in the library's docs/operations/rollouts.md, and then delete \
+         `schedule` and the comma before it from the entry.",
         Escaped(now),
         Escaped(recorded)
     ))
@@ -118,10 +120,10 @@ fn unrecorded_fields(key: &str, observed: &Observed, records: &Records) -> Optio
     let all: Vec<_> = of_function.filter_map(|it| records.get(it.0)).collect();
     let fields = fields::unrecorded(call.replayed.as_ref()?, records.get(key)?, &all);
     Some(format!(
-        "replays a value with {}, which no recorded result of its function has, so this test could not see a later edit \
-         there. Keep this call, and add one with a new id, whose result has a value there. If you have renamed a field, \
-         restore its name with `#[serde(rename = \"old_name\")]` instead. If no call can return such a value any more, add \
-         the field to the JSON in this entry's `record`.",
+        "replays a value with the field {}, which no recorded result of its function has. If you have renamed a field, \
+         restore its name with `#[serde(rename = \"old_name\")]`. If it is new, keep this call, which replays its \
+         default, and add a call with a new id whose result fills it, so that this test sees its later edits. If no call \
+         can return such a value any more, add the field to the JSON in this entry's `record`.",
         listed(fields.iter())?
     ))
 }
@@ -147,8 +149,8 @@ pub(super) fn of_unused(recorded: &Entries, observed: &Observed) -> Option<Strin
          and new replicas do not exclude each other. Restore the key. {IF_DELIBERATE}, and then delete that entry. If no \
          key was edited, check the test: a call may be missing, have today's date or a random value in its key, use \
          another manager or database, or be spawned by a body that the replay has skipped, or two tests may share the \
-         file. Also delete the entry of a plain lock that is now taken by a payment or inside another lock, and leave out \
-         a call that takes one only after a fresh result."
+         file. If a plain lock is now taken by a payment, inside another lock, or only when a result is fresh, delete \
+         its entry."
     ))
 }
 
@@ -159,7 +161,8 @@ pub(super) fn of_failure(failure: String, recorded: &Entries, observed: &Observe
         return failure;
     }
     format!(
-        "{failure}\n {new} If you have edited their template, restore it, or a retry pays twice."
+        "{failure}\n {new} If you have edited their template, restore it, or a retry pays twice. A new call does not \
+         see the writes of recorded calls, which skip their bodies."
     )
 }
 

@@ -309,7 +309,7 @@ async fn harmless_edits_pass() {
 async fn a_defaulted_result_field_passes_once_a_new_call_has_recorded_it() {
     let recording = Recording::of(deployed::calls).await;
     let parts = [
-        "`replay-buy:7:WebShop:1` replays a value with `result.Ok.points`",
+        "`replay-buy:7:WebShop:1` replays a value with the field `result.Ok.points`",
         "a new id",
     ];
     recording

@@ -43,7 +43,10 @@ async fn a_new_field_needs_a_new_call_which_then_catches_its_edits() {
     }
 
     let recording = Recording::of(async |db| call(db, "pay", 1, Deployed::default()).await).await;
-    let parts = ["`pay:1` replays a value with `result.fee`", "a new id"];
+    let parts = [
+        "`pay:1` replays a value with the field `result.fee`",
+        "a new id",
+    ];
     recording
         .assert_fails(async |db| call(db, "pay", 1, with_fee(5)).await, &parts)
         .await;
@@ -132,7 +135,7 @@ async fn neither_the_order_nor_the_keys_of_a_collection_matter() {
     }
 
     let parts = [
-        "with `result.by_id.*.tax`, `result.by_number.*.tax`, `result.fee`, `result.set.tax`, which",
+        "the field `result.by_id.*.tax`, `result.by_number.*.tax`, `result.fee`, `result.set.tax`, which",
     ];
     recording
         .assert_fails(async |db| extended(db, &[1]).await, &parts)

@@ -50,7 +50,7 @@ async fn another_schedule_or_zone_fails() {
             now,
             "instead of `cron 0 3 * * * in UTC`",
             "\"Change a schedule\"",
-            "delete `schedule`",
+            "`schedule` and the comma",
         ]
     };
     recording
