@@ -137,6 +137,24 @@ async fn the_body_does_not_wait_for_an_enclosing_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pause_stops_the_body_and_outlasts_it() {
+    for key in ["order", "customer"] {
+        let (locks, shop) = open();
+        let outer = locks.lock("customer").ttl(TTL);
+        hang_up(&locks, outer.run(|_| shop.clone().ship("ok"))).await;
+        locks.pause(key, HOUR).await.unwrap();
+        sleep(TTL).await;
+        assert_eq!(Arc::strong_count(&shop), 1, "{key}");
+
+        sleep(HOUR / 2).await;
+        assert_eq!(shop.steps(), ["charged"]);
+        for other in ["order", "customer"] {
+            assert_eq!(is_free(&locks, other).await, other != key);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_lock_and_the_end_of_the_grace_time_stop_the_body() {
     for lost in [Some("order"), Some("customer"), None] {
         let (locks, shop) = open();

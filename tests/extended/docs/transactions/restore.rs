@@ -55,8 +55,16 @@ async fn bill(db: &PgPool, tenant: &str, month: u64) -> Result<(), Error> {
     book(tx, tenant, "invoice").await.map(drop)
 }
 
-/// Runs the printed loop with a `kubectl` that starts its command on this machine, as if in the pod.
-fn clear_inner_jobs(fleet: &Fleet, postgres: &Postgres, limit: &str) -> std::process::Output {
+/// The shell code that runs the command which `kubectl exec` was given.
+const EXEC: &str = r#""$@""#;
+
+/// Runs the printed loop with a `kubectl` that starts its command on this machine with `exec`, as if in the pod.
+fn clear_inner_jobs(
+    fleet: &Fleet,
+    postgres: &Postgres,
+    limit: &str,
+    exec: &str,
+) -> std::process::Output {
     let runbook = include_str!("../../../../deploy/runbook.md");
     let script = block(
         runbook,
@@ -64,7 +72,7 @@ fn clear_inner_jobs(fleet: &Fleet, postgres: &Postgres, limit: &str) -> std::pro
         "sh",
     );
     let script = script.replace("invoice: --json", &format!("invoice: --json {limit}"));
-    let kubectl = r#"kubectl() { shift 5; "$@"; }"#;
+    let kubectl = format!("kubectl() {{ shift 5; {exec}; }}");
     let program = std::path::PathBuf::from(lockctl::command().get_program());
     let path = format!(
         "{}:{}",
@@ -105,7 +113,7 @@ async fn the_loop_bills_only_the_tenants_that_the_restore_has_undone() {
     );
     assert_eq!(bill_all().await, "1");
 
-    let truncated = clear_inner_jobs(&fleet, &postgres, "--limit 2");
+    let truncated = clear_inner_jobs(&fleet, &postgres, "--limit 2", EXEC);
     let message = String::from_utf8_lossy(&truncated.stderr);
     assert!(
         !truncated.status.success() && message.contains("--limit"),
@@ -113,7 +121,41 @@ async fn the_loop_bills_only_the_tenants_that_the_restore_has_undone() {
     );
     assert_eq!(bill_all().await, "1");
 
-    let cleared = clear_inner_jobs(&fleet, &postgres, "");
+    let cleared = clear_inner_jobs(&fleet, &postgres, "", EXEC);
     assert!(cleared.status.success(), "{cleared:?}");
     assert_eq!(bill_all().await, "4");
+}
+
+#[tokio::test]
+async fn an_interrupted_loop_fails_and_can_be_repeated() {
+    let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
+    let (postgres, db) = start().await;
+    let locks = fleet.patient_manager().await;
+    let bill_all = async || {
+        for tenant in ["a", "b", "c"] {
+            locks.scope(bill(&db, tenant, 1)).await.unwrap();
+        }
+        rows(&postgres)
+    };
+    assert_eq!(bill_all().await, "3");
+
+    let redis = fleet.servers()[0].pid().unwrap();
+    let disconnect = format!("{EXEC}; false");
+    let crash = "kill -KILL $BASHPID".to_owned();
+    let outage = format!(
+        "kill -STOP {redis}; {EXEC} && code=0 || code=$?; kill -CONT {redis}; return $code"
+    );
+    for fault in [disconnect, crash, outage] {
+        postgres.query("TRUNCATE ledger, lock_claims_v1");
+        let exec = format!("if [[ $* == *invoice:b ]]; then {fault}; else {EXEC}; fi");
+        let interrupted = clear_inner_jobs(&fleet, &postgres, "", &exec);
+        assert!(!interrupted.status.success(), "{fault}: {interrupted:?}");
+        // The job runs before the operator tries again, and bills the tenants that were cleared.
+        let billed = bill_all().await;
+        assert!(billed == "1" || billed == "2", "{fault}: {billed}");
+
+        let cleared = clear_inner_jobs(&fleet, &postgres, "", EXEC);
+        assert!(cleared.status.success(), "{fault}: {cleared:?}");
+        assert_eq!(bill_all().await, "3", "{fault}");
+    }
 }

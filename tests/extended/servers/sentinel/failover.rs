@@ -1,7 +1,7 @@
 //! Failovers of a Sentinel group that is the only node: locks stay available and exclusive.
 
 use super::{TTL, lock_keys, manager, try_cycle};
-use lock_runtime::{LockManager, NodeSpec};
+use lock_runtime::{LockError, LockManager, NodeSpec};
 use lock_tests::sentinel::FAILOVER;
 use lock_tests::{
     DEADLINE, Disk, RedisServer, SentinelDeployment, cycle, eventually, eventually_async, ready,
@@ -120,6 +120,41 @@ async fn a_failover_restores_a_missing_lock_before_its_renewal_is_due() {
     let new = watched.moved_from(group, old).await;
     eventually(FAILOVER, "it is restored", || new.exists("k")).await;
     assert!(!lease.is_lost());
+}
+
+#[tokio::test]
+async fn a_pause_survives_a_failover_and_is_resumed_on_the_new_primary() {
+    let watched = SentinelDeployment::options().start().await;
+    let group = watched.group();
+    let (old, replica) = (&group.servers()[0], &group.servers()[1]);
+    let locks = lock_tests::patient_builder().node(watched.url(group));
+    let locks = locks.build().expect("valid");
+    ready(&locks).await;
+    replica.follows(old).await;
+    let lease = locks.lock("k").ttl(TTL).acquire().await.expect("free");
+    let hour = Duration::from_hours(1);
+    locks.pause("k", hour).await.expect("paused");
+    eventually(DEADLINE, "the pause is replicated", || {
+        replica.get("k").as_deref() == Some("forced:paused")
+    })
+    .await;
+
+    old.kill();
+    let new = watched.moved_from(group, old).await;
+    eventually(FAILOVER, "the holder stops", || lease.is_lost()).await;
+    drop(lease);
+    eventually_async(FAILOVER, "a caller finds the pause", || async {
+        let result = locks.lock("k").ttl(TTL).acquire().await;
+        match result.expect_err("it is paused") {
+            LockError::Busy { is_paused, .. } if is_paused => Ok(()),
+            error => Err(error),
+        }
+    })
+    .await;
+    assert!(new.pttl("k") > 3_000_000);
+
+    eventually_async(FAILOVER, "it is resumed", || locks.resume("k")).await;
+    assert!((1..=60_000).contains(&new.pttl("k")));
 }
 
 #[tokio::test]
