@@ -13,7 +13,7 @@ mod mistakes;
 mod nested;
 mod pause;
 pub(crate) mod pods;
-mod recent_runs;
+pub(crate) mod recent_runs;
 mod records;
 mod repeat;
 mod repeated_inner;

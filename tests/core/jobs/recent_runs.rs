@@ -40,6 +40,14 @@ pub(super) async fn assert_outcomes(locks: &LockManager, expected: &[RunOutcome]
     .await;
 }
 
+/// Waits for the last background write of a successful run, so that it is not counted among later commands.
+pub(crate) async fn wait_for_success(server: &RedisServer) {
+    eventually(DEADLINE, "the run is written", || {
+        server.get(KEY).is_some_and(|it| it.contains("succeeded"))
+    })
+    .await;
+}
+
 async fn row(locks: &LockManager) -> String {
     locks.list("job", 10).await.unwrap().to_string()
 }

@@ -275,6 +275,7 @@ async fn callers_of_one_process_share_the_answer_that_a_tick_is_done() {
     let locks = fleet.patient_manager().await;
     run(&locks, 1).await.expect("a new tick");
     let server = &fleet.servers()[0];
+    super::recent_runs::wait_for_success(server).await;
     server.reset_command_stats();
     server.pause();
     let mut calls: Vec<_> = (0..1000).map(|_| Box::pin(run(&locks, 1))).collect();

@@ -120,6 +120,7 @@ async fn scripts_of_a_late_node(has_record: bool) -> u64 {
         fleet.nodes_with("{job}:lock-record") == 3
     })
     .await;
+    crate::jobs::recent_runs::wait_for_success(late).await;
     if !has_record {
         late.command::<()>(&["DEL", "{job}:lock-record"]);
     }
