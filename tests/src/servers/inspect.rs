@@ -2,7 +2,7 @@
 
 use crate::server::{RESPONSE_TIMEOUT, RedisServer};
 use crate::wait::DEADLINE;
-use redis::{Client, Cmd, FromRedisValue, InfoDict, RedisResult};
+use redis::{Client, Cmd, Connection, FromRedisValue, InfoDict, RedisResult};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -17,6 +17,14 @@ impl RedisServer {
     }
 
     fn command_within<T: FromRedisValue>(&self, limit: Duration, words: &[&str]) -> RedisResult<T> {
+        self.with_connection(limit, |connection| Cmd::new().arg(words).query(connection))
+    }
+
+    fn with_connection<T>(
+        &self,
+        limit: Duration,
+        request: impl FnOnce(&mut Connection) -> RedisResult<T>,
+    ) -> RedisResult<T> {
         let mut slot = self
             .connection
             .lock()
@@ -29,9 +37,7 @@ impl RedisServer {
         };
         connection.set_read_timeout(Some(limit))?;
         connection.set_write_timeout(Some(limit))?;
-        let mut command = Cmd::new();
-        command.arg(words);
-        let answer = command.query(&mut connection);
+        let answer = request(&mut connection);
         let answered = answer
             .as_ref()
             .map_or_else(|error| error.code().is_some(), |_| true);
@@ -46,6 +52,19 @@ impl RedisServer {
     pub fn command<T: FromRedisValue>(&self, words: &[&str]) -> T {
         self.command_within(DEADLINE, words)
             .unwrap_or_else(|error| panic!("{}: {}: {error}", self.name(), words.join(" ")))
+    }
+
+    /// Runs commands that must succeed in one transaction, so that no other client can act between them.
+    #[track_caller]
+    pub fn atomically(&self, commands: &[&[&str]]) {
+        let mut transaction = redis::pipe();
+        transaction.atomic();
+        for words in commands {
+            transaction.add_command(Cmd::new()).arg(words);
+        }
+
+        self.with_connection(DEADLINE, |connection| transaction.exec(connection))
+            .unwrap_or_else(|error| panic!("{}: {commands:?}: {error}", self.name()));
     }
 
     /// The keys that match a glob pattern, sorted.

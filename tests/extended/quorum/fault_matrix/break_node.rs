@@ -54,6 +54,8 @@ fn listen_with_full_queue(address: SocketAddr) -> std::io::Result<Vec<Socket>> {
 
 impl<'a> Node<'a> {
     /// Returns when the fault exists. If it closes connections, the manager has already connected again.
+    ///
+    /// The manager keeps running, so each fault takes effect through one command or one transaction.
     pub(crate) async fn break_with(
         self,
         kind: FaultKind,
@@ -75,7 +77,7 @@ impl<'a> Node<'a> {
                 });
                 resource = Some(Box::new(listening.await));
             }
-            FaultKind::KillClients => self.kill_clients(),
+            FaultKind::KillClients => self.kill_clients_after(&[]),
             FaultKind::Kill => server.kill(),
             FaultKind::Restart => server.restart(Disk::Lose).await,
             FaultKind::Stop => server.pause(),
@@ -90,23 +92,20 @@ impl<'a> Node<'a> {
             FaultKind::FullMemory => server.set_config("maxmemory", "1"),
             FaultKind::Replica => server.command(&["REPLICAOF", "127.0.0.1", "1"]),
             FaultKind::PasswordRequired => {
-                server.command::<()>(&["ACL", "SETUSER", "default", "resetpass"]);
-                self.kill_clients();
+                self.kill_clients_after(&[&["ACL", "SETUSER", "default", "resetpass"]]);
             }
             FaultKind::PasswordChanged => {
-                self.change_user(&["resetpass", ">another"]);
-                self.kill_clients();
+                self.kill_clients_after(&[&["ACL", "SETUSER", USER, "resetpass", ">another"]]);
             }
             FaultKind::Permissions(rules) => self.change_user(rules),
             FaultKind::TooManyClients => {
-                server.set_config("maxclients", "1");
-                self.kill_clients();
+                self.kill_clients_after(&[&["CONFIG", "SET", "maxclients", "1"]]);
             }
-            FaultKind::ForeignType => {
-                let _: u64 = server.command(&["DEL", key]);
-                let _: u64 = server.command(&["RPUSH", key, "data of an application"]);
-                let _: u64 = server.command(&["PEXPIRE", key, ONE_MINUTE_IN_MS]);
-            }
+            FaultKind::ForeignType => server.atomically(&[
+                &["DEL", key],
+                &["RPUSH", key, "data of an application"],
+                &["PEXPIRE", key, ONE_MINUTE_IN_MS],
+            ]),
             FaultKind::Overwritten => {
                 server.command::<()>(&["SET", key, OTHER_CLIENT, "PX", ONE_MINUTE_IN_MS]);
             }
@@ -143,11 +142,14 @@ impl<'a> Node<'a> {
         self.server.command::<()>(&[&user, rules].concat());
     }
 
-    fn kill_clients(self) {
+    /// Runs the commands and closes the connections of all other clients, in one transaction.
+    fn kill_clients_after(self, commands: &[&[&str]]) {
         // A connection with a subscription has the type `pubsub`.
-        for kind in ["normal", "pubsub"] {
-            let _: u64 = self.server.command(&["CLIENT", "KILL", "TYPE", kind]);
-        }
+        let kills: &[&[&str]] = &[
+            &["CLIENT", "KILL", "TYPE", "normal"],
+            &["CLIENT", "KILL", "TYPE", "pubsub"],
+        ];
+        self.server.atomically(&[commands, kills].concat());
     }
 
     /// Makes the server load its data slowly, and returns while it loads.
@@ -211,10 +213,12 @@ impl<'a> Node<'a> {
 
     async fn evict_all_keys(self) {
         let server = self.server;
-        // This key proves that an eviction happened, because a release or an expiry could remove all the others.
-        server.command::<()>(&["SET", "never expires", ""]);
-        server.set_config("maxmemory-policy", "allkeys-lru");
-        server.set_config("maxmemory", "1");
+        server.atomically(&[
+            // This key proves that an eviction happened, because a release or an expiry could remove all the others.
+            &["SET", "never expires", ""],
+            &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"],
+            &["CONFIG", "SET", "maxmemory", "1"],
+        ]);
         eventually(DEADLINE, "all keys are evicted", || {
             server.keys("*").is_empty()
         })
