@@ -117,8 +117,18 @@ impl Postgres {
             let ended = self.server.exited();
             let log = || log(self.directory.path());
             assert!(ended.is_none(), "PostgreSQL ended: {ended:?}\n{}", log());
+            if !self.reports_ready() {
+                return Err("its lock file does not say that it is ready".to_owned());
+            }
             self.try_query("SELECT 1")
         });
+    }
+
+    /// Whether the server's lock file says that it accepts connections. Polling with `psql` would take as much CPU time
+    /// as the start itself.
+    fn reports_ready(&self) -> bool {
+        let lock_file = read_to_string(self.directory.path().join("data/postmaster.pid"));
+        lock_file.is_ok_and(|text| text.lines().any(|line| line.trim() == "ready"))
     }
 
     /// Starts a `PgBouncer` in transaction mode, with a pool of `connections` server connections.
