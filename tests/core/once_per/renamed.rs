@@ -5,13 +5,20 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+/// Returns a manager with this JSON as the result of `k`. It is not generic, so it is compiled only once.
+async fn with_result(stored: Value) -> lock_runtime::LockManager {
+    let locks = alone();
+    let first = locks.lock("k").remember(HOUR);
+    let first = first.run(|_| async { Ok::<_, ()>(stored) });
+    first.await.unwrap().unwrap();
+    locks
+}
+
 /// Returns whether a retry with the type `T` can read the stored JSON.
 async fn replays<T: Serialize + DeserializeOwned + Send + 'static>(stored: Value) -> bool {
-    let locks = alone();
-    let lock = || locks.lock("k").remember(HOUR);
-    let first = lock().run(|_| async { Ok::<_, ()>(stored) });
-    first.await.unwrap().unwrap();
-    match lock().run(|_| async { Err::<T, _>(()) }).await {
+    let locks = with_result(stored).await;
+    let retry = locks.lock("k").remember(HOUR);
+    match retry.run(|_| async { Err::<T, _>(()) }).await {
         Ok(retry) => retry.is_ok(),
         Err(LockError::Unreadable { .. }) => false,
         Err(other) => panic!("{other}"),
