@@ -1,4 +1,5 @@
-//! A new Cargo project outside of the workspace. All of them share one target directory.
+//! A new Cargo project outside of the workspace. It shares compiled dependencies with the workspace, but its
+//! programs go into `target/downstream`, where they cannot replace those of the workspace.
 
 use crate::docs::pages::text::{read, repository};
 use std::fs;
@@ -111,8 +112,18 @@ impl Project {
 
     /// Builds this `main.rs`, which must have no warning.
     pub(super) fn build(&self, source: &str) {
+        self.compile("build", source);
+    }
+
+    /// Type-checks this `main.rs`, which must have no warning. That finds a missing crate or feature in about half the
+    /// time of a build, unless it is missed only at run time.
+    pub(super) fn check(&self, source: &str) {
+        self.compile("check", source);
+    }
+
+    fn compile(&self, command: &str, source: &str) {
         self.write("src/main.rs", source);
-        let messages = self.cargo(["build", "--quiet"]);
+        let messages = self.cargo([command, "--quiet"]);
         assert!(!messages.contains("warning"), "{messages}");
     }
 
@@ -140,6 +151,7 @@ impl Project {
         let mut cargo = Command::new("cargo");
         cargo.current_dir(&self.folder);
         cargo.env("CARGO_TARGET_DIR", target());
+        cargo.env("CARGO_BUILD_BUILD_DIR", repository().join("target"));
         cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
         // It would override the `.env` that names a test's own server.
         cargo.env_remove("DATABASE_URL");

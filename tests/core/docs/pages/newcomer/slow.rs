@@ -1,4 +1,7 @@
 //! Each test compiles a project.
+//!
+//! Cargo builds the library again for each combination of crates and features. To save builds, some programs are only
+//! type-checked with their own `cargo add` lines, and run with those of a larger program added.
 
 mod guide;
 mod old_lock_file;
@@ -24,23 +27,47 @@ fn readme(name: &'static str, heading: &str) -> (Project, String) {
     )
 }
 
-/// Builds an example with the `cargo add` lines in its header.
-fn example(name: &'static str) -> Project {
-    let source = read(&repository().join(format!("examples/{name}.rs")));
+fn example_source(name: &str) -> String {
+    read(&repository().join(format!("examples/{name}.rs")))
+}
+
+/// The `cargo add` lines in the header of an example.
+fn example_lines(name: &str) -> String {
+    let source = example_source(name);
     let header = source.lines().filter_map(|line| line.strip_prefix("//! "));
     let lines: Vec<_> = header
         .filter(|line| line.starts_with("cargo add"))
         .collect();
+    lines.join("\n")
+}
 
-    let project = Project::new(name, &lines.join("\n"));
-    project.build(&source);
+/// The project for an example, and the code of that example.
+fn example(name: &'static str) -> (Project, String) {
+    (
+        Project::new(name, &example_lines(name)),
+        example_source(name),
+    )
+}
+
+/// A project with its own `cargo add` lines and those of a larger program, whose build of the library it shares.
+fn sharing_build(name: &'static str, own: &str, larger: &str) -> Project {
+    let project = Project::new(name, &format!("{}\n{larger}", own.trim_end()));
+    project.allow_unused_dependencies();
     project
 }
 
 #[test]
-fn the_short_examples_build_with_the_crates_in_their_headers() {
-    for name in ["quickstart", "cron_job", "leader", "semaphore", "fencing"] {
-        example(name);
+fn the_short_examples_compile_with_the_crates_in_their_headers() {
+    for name in [
+        "quickstart",
+        "cron_job",
+        "leader",
+        "periodic",
+        "semaphore",
+        "fencing",
+    ] {
+        let (project, source) = example(name);
+        project.check(&source);
     }
 }
 
@@ -84,8 +111,7 @@ fn replaced(source: &str, old: &str, new: &str) -> String {
     source.replacen(old, new, 1)
 }
 
-async fn excludes_a_second_process(source: Source, name: &'static str) -> Project {
-    let project = Project::from(source, name, &block("README.md", "A lock", "sh"));
+async fn assert_second_process_is_excluded(project: &Project) {
     let comment = "// No other replica is updating this order right now.";
     project.build(&replaced(
         &block("README.md", "A lock", "rust"),
@@ -103,8 +129,6 @@ async fn excludes_a_second_process(source: Source, name: &'static str) -> Projec
     assert_eq!((busy.count(), lines.len()), (2, 2), "{lines:?}");
     first.write_line("");
     assert!(first.finish().await.1.contains(&"Ok(1)".into()));
-    assert_tls_feature_is_named(&project);
-    project
 }
 
 /// Only a new project has no TLS feature, because the harness enables one in all tests of the workspace.
@@ -121,14 +145,18 @@ fn assert_tls_feature_is_named(project: &Project) {
 
 #[tokio::test]
 async fn the_first_program_runs_excludes_and_logs_when_installed_from_git() {
-    let project = excludes_a_second_process(Source::Git, "from_git").await;
+    let project = Project::from(Source::Git, "from_git", &block("README.md", "A lock", "sh"));
+    assert_second_process_is_excluded(&project).await;
+    assert_tls_feature_is_named(&project);
     assert_first_program_runs(&project).await;
     assert_log_crate_gets_errors(&project).await;
 }
 
-#[tokio::test]
-async fn the_first_function_excludes_a_second_process_when_installed_from_the_package() {
-    excludes_a_second_process(Source::Package, "from_package").await;
+#[test]
+fn the_first_program_compiles_when_installed_from_the_package() {
+    let lines = block("README.md", "A lock", "sh");
+    let project = Project::from(Source::Package, "from_package", &lines);
+    project.check(&block("README.md", "A lock", "rust"));
 }
 
 /// Makes the README's handler listen on a free port, and print its address.
@@ -139,7 +167,11 @@ fn on_a_free_port(source: &str) -> String {
 
 #[tokio::test]
 async fn the_handler_survives_an_outage_and_each_way_to_stop_it() {
-    let (project, source) = readme("handler", "A handler");
+    let (printed, source) = readme("printed_handler", "A handler");
+    printed.check(&source);
+
+    let lines = readme_lines("A handler");
+    let project = sharing_build("handler", &lines, &example_lines("flash_sale"));
     assert_one_sale_and_503_in_an_outage(&project, &source).await;
     assert_no_work_is_cut_off(&project, &source).await;
 }
@@ -216,12 +248,22 @@ async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
     stops::assert_no_work_is_cut_off(|| project.command(None)).await;
 }
 
+/// The crates of two unrelated tests, which share one build of the library. The feature of `rust_decimal` changes how
+/// `serde_json` reads every number, so the workspace cannot have it.
+fn with_ring_and_decimals(name: &'static str) -> Project {
+    let lines = [
+        r#"cargo add lock-runtime --git "$REPOSITORY" --features remember,tls"#,
+        "cargo add tokio serde fastrand --features tokio/macros,tokio/rt-multi-thread,serde/derive",
+        "cargo add rustls@0.23 --no-default-features --features ring,std,tls12",
+        "cargo add rust_decimal --features serde-with-arbitrary-precision",
+    ];
+    let project = Project::new(name, &lines.join("\n"));
+    project.allow_unused_dependencies();
+    project
+}
+
 /// A service that uses rustls itself, before or after the library has connected to a Redis behind TLS.
-async fn works_in_a_host_with(feature: &str, name: &'static str, rustls: &str) {
-    let lines = block("README.md", "A lock", "sh")
-        + &format!("cargo add lock-runtime --git \"$REPOSITORY\" --features {feature}\n")
-        + &format!("cargo add rustls@0.23 {rustls}");
-    let project = Project::new(name, &lines);
+async fn assert_tls_works(project: &Project) {
     project.build(
         r#"use rustls::{ClientConfig, crypto::CryptoProvider};
 
@@ -243,26 +285,26 @@ async fn works_in_a_host_with(feature: &str, name: &'static str, rustls: &str) {
 
 #[tokio::test]
 async fn tls_works_in_a_host_with_the_default_provider_of_rustls() {
-    works_in_a_host_with("tls-aws-lc-rs", "aws_host", "").await;
+    let lines = block("README.md", "A lock", "sh")
+        + "cargo add lock-runtime --git \"$REPOSITORY\" --features tls-aws-lc-rs\n"
+        + "cargo add rustls@0.23";
+    assert_tls_works(&Project::new("aws_host", &lines)).await;
 }
 
 #[tokio::test]
 async fn tls_works_in_a_host_with_ring() {
-    let rustls = "--no-default-features --features ring,std,tls12";
-    works_in_a_host_with("tls", "ring_host", rustls).await;
+    assert_tls_works(&with_ring_and_decimals("ring_host")).await;
 }
 
 #[tokio::test]
-async fn the_job_and_the_periodic_example_run() {
-    let (project, source) = readme("job", "A job");
+async fn the_job_runs_and_prints_its_errors() {
+    let (printed, source) = readme("printed_job", "A job");
+    printed.check(&source);
+
+    let project = sharing_build("job", &readme_lines("A job"), &guide::lines());
     // This makes the job due at any time of day.
     let source = replaced(&source, "max_hold =", r#"catch_up = "25h", max_hold ="#);
-    assert_job_prints_errors(&project, &source).await;
-    assert_periodic_job_repeats(&example("periodic")).await;
-}
-
-async fn assert_job_prints_errors(project: &Project, source: &str) {
-    project.build(source);
+    project.build(&source);
     let mut job = Peer::start(project.command(Some("memory()")));
     line_with(&mut job, "one replica sends the report").await;
     job.terminate();
@@ -377,7 +419,13 @@ async fn each_payment_is_booked_once_with_sqlx_08() {
     assert_purchases(&project, &source, "Ok(true)", "0").await;
 }
 
-async fn assert_periodic_job_repeats(project: &Project) {
+#[tokio::test]
+async fn the_periodic_example_repeats_its_job() {
+    // Like this example, the flash sale has neither `cron` nor `remember`.
+    let lines = example_lines("periodic");
+    let project = sharing_build("periodic", &lines, &example_lines("flash_sale"));
+    project.build(&example_source("periodic"));
+
     let fleet = Fleet::start(1);
     for nodes in [None, Some(fleet.lock_nodes())] {
         let mut job = Peer::start(project.command(nodes.as_deref()));
@@ -411,7 +459,9 @@ async fn flash_sale(project: &Project, nodes: Option<&str>) -> (Peer, String) {
 
 #[tokio::test]
 async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
-    let project = example("flash_sale");
+    let (project, source) = example("flash_sale");
+    project.build(&source);
+
     let (_service, address) = flash_sale(&project, None).await;
     let until_page_has = async |line: &str| {
         eventually_async(DEADLINE, line, || async {
@@ -453,13 +503,9 @@ async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
     assert_eq!(ask(&address, "POST /buy/2", "").await.status, 503);
 }
 
-/// The feature changes how `serde_json` reads every number, so it needs a project of its own.
 #[test]
 fn a_decimal_with_arbitrary_precision_is_stored() {
-    let lines = r#"cargo add lock-runtime --git "$REPOSITORY" --features remember
-        cargo add tokio serde fastrand --features tokio/macros,tokio/rt,serde/derive
-        cargo add rust_decimal --features serde-with-arbitrary-precision"#;
-    let project = Project::new("decimals", &lines.replace("        ", ""));
+    let project = with_ring_and_decimals("decimals");
     project.build(include_str!("slow/decimals.rs"));
 
     // Without a transaction, a result that changes is reported on stderr.

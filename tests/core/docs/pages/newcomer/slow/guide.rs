@@ -11,9 +11,14 @@ const LOCKS: &str = "docs/guide/locks.md";
 const TESTING: &str = "docs/guide/testing.md";
 const TRANSACTIONS: &str = "docs/guide/transactions.md";
 
+/// The `cargo add` lines of the guide's service.
+pub(super) fn lines() -> String {
+    block(DEPLOYMENT, "Write `main`", "sh")
+}
+
 #[tokio::test]
 async fn the_guides_service_runs_and_its_tests_pass() {
-    let lines = block(DEPLOYMENT, "Write `main`", "sh") + "cargo add --dev tower --features util";
+    let lines = lines() + "cargo add --dev tower --features util";
     let project = Project::new("guide", &lines);
     let postgres = Postgres::start();
 
