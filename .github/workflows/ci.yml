@@ -25,7 +25,7 @@ jobs:
           - more rest stress faults lockctl servers
           - more deploy released recipes orms
           - more scripts policy features packages benches plain
-          - more rust slow crates
+          - more crates slow
     steps:
       - uses: actions/checkout@v5
         with:
@@ -61,7 +61,8 @@ jobs:
       - run: scripts/setup policy
       - run: target/conda/cargo-deny/bin/cargo-deny check advisories
 
-  # Users ignore our pinned toolchain, so this finds a new compiler error before they do.
+  # Users ignore our pinned toolchain and our lock file, so this finds an error with a new compiler or crate before they
+  # do. `scripts/downstream newest` is the step `rust`, which .ci/run leaves out.
   next-rust:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
