@@ -124,8 +124,8 @@ impl Postgres {
         });
     }
 
-    /// Whether the server's lock file says that it accepts connections. Polling with `psql` would take as much CPU time
-    /// as the start itself.
+    /// Whether the server's lock file says that it accepts connections. Reading it is much cheaper than polling with
+    /// `psql`, which starts two processes each time.
     fn reports_ready(&self) -> bool {
         let lock_file = read_to_string(self.directory.path().join("data/postmaster.pid"));
         lock_file.is_ok_and(|text| text.lines().any(|line| line.trim() == "ready"))

@@ -55,7 +55,7 @@ fn listen_with_full_queue(address: SocketAddr) -> std::io::Result<Vec<Socket>> {
 impl<'a> Node<'a> {
     /// Returns when the fault exists. If it closes connections, the manager has already connected again.
     ///
-    /// The manager keeps running, so each fault takes effect through one command or one transaction.
+    /// The manager keeps running, so commands that only make up a fault together run in one transaction.
     pub(crate) async fn break_with(
         self,
         kind: FaultKind,

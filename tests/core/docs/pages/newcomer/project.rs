@@ -115,8 +115,8 @@ impl Project {
         self.compile("build", source);
     }
 
-    /// Type-checks this `main.rs`, which must have no warning. That finds a missing crate or feature in about half the
-    /// time of a build, unless it is missed only at run time.
+    /// Type-checks this `main.rs`, which must have no warning. That is faster than a build, and finds a missing crate
+    /// or feature unless only the running program needs it.
     pub(super) fn check(&self, source: &str) {
         self.compile("check", source);
     }
