@@ -5,14 +5,14 @@
 
 mod guide;
 mod old_lock_file;
+mod payment;
 mod rollouts;
+mod web_services;
 
 use super::project::{Project, Source};
 use crate::docs::pages::text::{block, read, repository};
-use futures_util::future::join_all;
-use lock_tests::http::{ask, send, send_half_a_request};
-use lock_tests::processes::{Peer, stops};
-use lock_tests::{Authority, DEADLINE, Fleet, Postgres, RedisServer, eventually, eventually_async};
+use lock_tests::processes::Peer;
+use lock_tests::{Authority, DEADLINE, Fleet, RedisServer, eventually};
 
 /// The `cargo add` lines for a section of the README. Those of the first program come first.
 fn readme_lines(heading: &str) -> String {
@@ -165,89 +165,6 @@ fn on_a_free_port(source: &str) -> String {
     replaced(source, r#":8080").await?;"#, bound)
 }
 
-#[tokio::test]
-async fn the_handler_survives_an_outage_and_each_way_to_stop_it() {
-    let (printed, source) = readme("printed_handler", "A handler");
-    printed.check(&source);
-
-    let lines = readme_lines("A handler");
-    let project = sharing_build("handler", &lines, &example_lines("flash_sale"));
-    assert_one_sale_and_503_in_an_outage(&project, &source).await;
-    assert_no_work_is_cut_off(&project, &source).await;
-}
-
-/// The comment that stands for the handler's body.
-const SALE: &str =
-    "// Return 409 if the seat is sold. Otherwise, mark it as sold and write the order.";
-
-/// A body for one seat, which only the lock protects between its read and its write.
-const ONE_SEAT: &str = r#"
-    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-    static IS_SOLD: AtomicBool = AtomicBool::new(false);
-    if IS_SOLD.load(SeqCst) {
-        return Err((StatusCode::CONFLICT, "sold".into()));
-    }
-    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    IS_SOLD.store(true, SeqCst);"#;
-
-async fn assert_one_sale_and_503_in_an_outage(project: &Project, source: &str) {
-    let fleet = Fleet::start(1);
-    project.build(&on_a_free_port(&replaced(source, SALE, ONE_SEAT)));
-    let mut service = Peer::start(project.command(Some(&fleet.lock_nodes())));
-    let address = service.line().await;
-    let double_click = join_all([(); 2].map(|()| ask(&address, "POST /buy/7", ""))).await;
-    let sold = double_click
-        .iter()
-        .filter(|it| it.body == "seat 7 is sold to you");
-    assert_eq!(sold.count(), 1);
-    fleet.servers()[0].kill();
-    let refused = ask(&address, "POST /buy/8", "").await;
-    assert_eq!(
-        (refused.status, refused.body.trim()),
-        (503, "not available, try again later")
-    );
-}
-
-/// The job and the further routes that `stops` expects.
-const WORK: &str = r#"
-    static SHUTDOWN_HAS_BEGUN: tokio::sync::Notify = tokio::sync::Notify::const_new();
-
-    async fn write_order() {
-        println!("order begins");
-        SHUTDOWN_HAS_BEGUN.notified().await;
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        println!("order ends");
-    }
-
-    #[distributed_lock(key = "job:bill", every = "1h", max_hold = "10m", lease = lease)]
-    async fn bill() -> Result<(), lock_runtime::LockError> {
-        println!("run begins");
-        lease.shutting_down().await;
-        SHUTDOWN_HAS_BEGUN.notify_one();
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        println!("run ends");
-        Ok(())
-    }
-
-    fn more_routes() -> Router {
-        let job = async || drop(tokio::spawn(lock_runtime::installed().unwrap().repeat(bill)));
-        let wait = async |id| tokio::join!(biased; buy(id), async { println!("waiting") }).0;
-        let events = async || {
-            println!("streaming");
-            std::future::pending::<()>().await
-        };
-        Router::new().route("/job", post(job)).route("/wait/{id}", post(wait)).route("/events", post(events))
-    }"#;
-
-async fn assert_no_work_is_cut_off(project: &Project, source: &str) {
-    let source = replaced(source, SALE, "write_order().await;");
-    let source = replaced(&source, "Router::new()", "more_routes()");
-    // The waiting caller then outlasts the web server's time.
-    let source = replaced(&source, r#"wait = "2s""#, r#"wait = "1m""#);
-    project.build(&(on_a_free_port(&source) + WORK));
-    stops::assert_no_work_is_cut_off(|| project.command(None)).await;
-}
-
 /// The crates of two unrelated tests, which share one build of the library. The feature of `rust_decimal` changes how
 /// `serde_json` reads every number, so the workspace cannot have it.
 fn with_ring_and_decimals(name: &'static str) -> Project {
@@ -362,63 +279,6 @@ async fn assert_log_crate_gets_errors(project: &Project) {
     assert!(line.starts_with("logged:"), "{line}");
 }
 
-/// Makes two purchases of the same amount, and prints each one's result or HTTP status. It retries an outage like a
-/// client, because a busy machine can exceed the pool's timeout.
-const TWO_PURCHASES: &str = r#"
-    async fn buy(key: u128) -> anyhow::Result<bool> {
-        let db = open_database(&std::env::var("DATABASE_URL")?).await?;
-        debit(db, 7, key.to_string().parse()?, 500).await.map(|it| it.is_ok())
-    }
-
-    #[tokio::main]
-    async fn main() {
-        for key in [1, 2] {
-            for _ in 0..10 {
-                match buy(key).await.map_err(|error| error.downcast_ref().map_or(500, lock_runtime::LockError::http_status)) {
-                    Err(500..) => continue,
-                    outcome => println!("{outcome:?}"),
-                }
-                break;
-            }
-        }
-    }"#;
-
-/// Runs the README's payment, or a variant of it, twice. `second` is the outcome of the second purchase.
-async fn assert_purchases(project: &Project, source: &str, second: &str, cents: &str) {
-    let setup = block("docs/guide/transactions.md", "Set up the database", "rust");
-    let tables = block("docs/guide/payments.md", "Work in your database", "sql");
-    project.build(&[source, &setup, TWO_PURCHASES].concat());
-
-    let postgres = Postgres::start();
-    postgres.query(&(tables + "INSERT INTO accounts VALUES (7, 1000)"));
-    for _try in 0..2 {
-        let mut command = project.command(Some("memory()"));
-        command.env("DATABASE_URL", postgres.url());
-        assert_eq!(Peer::start(command).finish().await.1, ["Ok(true)", second]);
-    }
-    assert_eq!(postgres.query("SELECT cents FROM accounts"), cents);
-}
-
-#[tokio::test]
-async fn each_payment_is_booked_once_and_a_wrong_key_is_a_conflict() {
-    let (project, source) = readme("payment", "A payment");
-    assert_purchases(&project, &source, "Ok(true)", "0").await;
-
-    // The compiler rejects this mistake for an `IdempotencyKey`, so only the compared parameters protect other types.
-    let without_braces = replaced(&source, "debit:{customer}:{id}", "debit:{customer}:id");
-    let without_braces = replaced(&without_braces, "id: IdempotencyKey", "id: String");
-    let without_braces = replaced(&without_braces, "IdempotencyKey, ", "");
-    assert_purchases(&project, &without_braces, "Err(422)", "500").await;
-}
-
-#[tokio::test]
-async fn each_payment_is_booked_once_with_sqlx_08() {
-    let lines = replaced(&readme_lines("A payment"), "sqlx-09", "sqlx-08");
-    let project = Project::new("payment_08", &replaced(&lines, "sqlx@0.9", "sqlx@0.8"));
-    let source = block("README.md", "A payment", "rust");
-    assert_purchases(&project, &source, "Ok(true)", "0").await;
-}
-
 #[tokio::test]
 async fn the_periodic_example_repeats_its_job() {
     // Like this example, the flash sale has neither `cron` nor `remember`.
@@ -447,60 +307,6 @@ async fn the_periodic_example_repeats_its_job() {
             .last_run
             .is_some()
     );
-}
-
-async fn flash_sale(project: &Project, nodes: Option<&str>) -> (Peer, String) {
-    let mut command = project.command(nodes);
-    command.env("LISTEN", "127.0.0.1:0");
-    let mut service = Peer::start(command);
-    let line = line_with(&mut service, "curl").await;
-    (service, line.split('/').nth(2).unwrap().to_owned())
-}
-
-#[tokio::test]
-async fn the_flash_sale_sells_its_stock_through_a_hang_up_and_has_metrics() {
-    let (project, source) = example("flash_sale");
-    project.build(&source);
-
-    let (_service, address) = flash_sale(&project, None).await;
-    let until_page_has = async |line: &str| {
-        eventually_async(DEADLINE, line, || async {
-            ask(&address, "GET /metrics", "").await.body.contains(line)
-        })
-        .await;
-    };
-    let hangs_up = send(&address, "POST /buy/1", "").await;
-    until_page_has(r#"lock_acquisitions_total{name="flash_sale::buy",outcome="acquired"} 1"#).await;
-    drop(hangs_up);
-    until_page_has("orders_total 1\n").await;
-    let rush = join_all((0..20).map(|_| ask(&address, "POST /buy/1", ""))).await;
-    assert!(rush.iter().all(|it| [200, 410, 429].contains(&it.status)));
-    for _ in 0..10 {
-        ask(&address, "POST /buy/1", "").await;
-    }
-    assert_eq!(ask(&address, "POST /buy/1", "").await.status, 410);
-    until_page_has("orders_total 10\n").await;
-
-    let fleet = Fleet::start(1);
-    let (mut old, address) = flash_sale(&project, Some(&fleet.lock_nodes())).await;
-    let _stalled = send_half_a_request(&address).await;
-    let client = send(&address, "POST /buy/0", "").await;
-    eventually_async(DEADLINE, "the order has begun", || async {
-        let page = ask(&address, "GET /metrics", "").await.body;
-        page.contains(r#"outcome="acquired"} 1"#)
-    })
-    .await;
-    drop(client);
-    old.interrupt();
-    assert!(old.finish_within(2 * DEADLINE).await.0.success());
-    assert_eq!(fleet.nodes_with("product:0"), 0);
-
-    let (_service, address) = flash_sale(&project, Some(&fleet.lock_nodes())).await;
-    let locks = fleet.patient_manager().await;
-    let _held = locks.lock("product:1").acquire().await.unwrap();
-    assert_eq!(ask(&address, "POST /buy/1", "").await.status, 429);
-    fleet.servers()[0].kill();
-    assert_eq!(ask(&address, "POST /buy/2", "").await.status, 503);
 }
 
 #[test]
