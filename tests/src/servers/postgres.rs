@@ -278,6 +278,7 @@ fn make_database(programs: &Path, directory: &Path) {
         copy(&template, &data);
     } else {
         initdb(programs, directory);
+        drop_template0(programs, directory);
         std::fs::create_dir_all(templates).expect("the target directory is writable");
         let draft = TempDir::new_in(templates).expect("the target directory is writable");
         copy(&data, &draft.path().join("data"));
@@ -304,9 +305,31 @@ fn initdb(programs: &Path, directory: &Path) {
     command
         .args(["-D", "data", "--username", USER, "--auth", "trust"])
         .args(["--encoding", "UTF8", "--no-locale", "--no-sync"]);
-    let mut initdb = spawn(&mut command);
-    let status = eventually_blocking(SET_UP_DEADLINE, "initdb ends", || initdb.exited());
-    assert!(status.success(), "initdb: {status}\n{}", log(directory));
+    run_to_end(&mut command, directory);
+}
+
+/// No test uses `template0`, and it has a third of the files that each test copies.
+fn drop_template0(programs: &Path, directory: &Path) {
+    let script = directory.join("drop.sql");
+    let statements = "ALTER DATABASE template0 IS_TEMPLATE false\nDROP DATABASE template0\n";
+    std::fs::write(&script, statements).expect("the temporary directory is writable");
+
+    let mut command = command(&programs.join("postgres"), directory);
+    command
+        .args(["--single", "-F", "-D", "data", "-c", "exit_on_error=on"])
+        .arg("postgres")
+        .stdin(File::open(script).expect("it was just written"));
+    run_to_end(&mut command, directory);
+}
+
+fn run_to_end(command: &mut Command, directory: &Path) {
+    let mut process = spawn(command);
+    let status = eventually_blocking(SET_UP_DEADLINE, "the program ends", || process.exited());
+    assert!(
+        status.success(),
+        "{command:?}: {status}\n{}",
+        log(directory)
+    );
 }
 
 /// Builds a command that runs in `directory` as a non-root user, and appends its output to the log there.
