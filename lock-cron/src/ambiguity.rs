@@ -60,6 +60,7 @@ fn is_valid(fields: &[String]) -> bool {
 fn find(fields: &[String]) -> Option<Ambiguity> {
     bare_star(fields)
         .or_else(|| two_day_fields(fields))
+        .or_else(|| week_of_month(fields))
         .or_else(|| long_step(fields))
         .or_else(|| numeric_weekday(fields))
         .or_else(|| stepped_star(fields))
@@ -144,6 +145,36 @@ fn two_day_fields(fields: &[String]) -> Option<Ambiguity> {
         kept: fields[1..].to_vec(),
         other: Other::Fields("to require both, as Spring does", both),
     })
+}
+
+/// `0 6 1-7 * MON` looks like the first Monday, but is due on all seven days and on every Monday. [`stepped_star`] offers
+/// the same choice for its own forms.
+fn week_of_month(fields: &[String]) -> Option<Ambiguity> {
+    let (day, weekday) = (index(fields, DAY), index(fields, WEEKDAY));
+    let has_week = fields[day].split(',').any(is_seven_days);
+    if !has_week || !matches_either_day(fields) || stepped_star(fields).is_some() {
+        return None;
+    }
+
+    let kept = changed(fields, day, |item| {
+        let step = if is_seven_days(item) { "/1" } else { "" };
+        format!("{item}{step}")
+    });
+    let mut both = fields.to_vec();
+    both[weekday].insert(0, '+');
+    let cause = "the job is due on each of the seven days, and also on that weekday in every week";
+    Some(Ambiguity {
+        cause: cause.to_owned(),
+        kept,
+        other: Other::Fields("for only that weekday among the seven days", both),
+    })
+}
+
+/// Whether a list entry is a range such as `8-14`, without a step.
+fn is_seven_days(item: &str) -> bool {
+    let number = |text: &str| text.parse::<usize>().ok();
+    let range = item.split_once('-');
+    range.and_then(|(first, last)| number(last)?.checked_sub(number(first)?)) == Some(6)
 }
 
 /// A step such as `*/90` starts again with every hour, so it matches only the first minute.

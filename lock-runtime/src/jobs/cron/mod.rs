@@ -37,7 +37,8 @@ use crate::options::Calendar;
 /// | Rejected form | Example | Write |
 /// |---|---|---|
 /// | A bare `*` in the seconds or minutes, if a larger time field has a single value or a step above 1 | `* 3 * * *` | `0 3 * * *` for one run, or `*/1 3 * * *` for 60 |
-/// | Both day fields without `+`, if there are six fields and the seconds are `0` | `0 0 9 1-7 * MON` | `0 0 9 1-7 * +MON` to require both, or `0 9 1-7 * MON` for either |
+/// | Both day fields without `+`, if there are six fields and the seconds are `0` | `0 0 9 13 * FRI` | `0 0 9 13 * +FRI` to require both, or `0 9 13 * FRI` for either |
+/// | A range of exactly seven days, if the weekday is set without `+` | `0 9 1-7 * MON` | `0 9 1-7 * +MON` for the first Monday, or `0 9 1-7/1 * MON` for either |
 /// | A step after `*` in one day field, if the other is set without `+` | `0 3 */2 * MON` | `0 3 */2 * +MON` to require both, or `0 3 1-31/2 * MON` for either |
 /// | A step beyond its field's range | `*/90 * * * *` | `every = "90m"` |
 ///

@@ -36,12 +36,30 @@ fn two_day_fields_are_rejected_if_the_seconds_are_zero() {
         ("00 0 9 L * FRI", true),
         ("0 0 9 1-7 * MON *", true),
         ("0 0 9 1,* * MON", true),
-        ("0 9 1-7 * MON", false),
+        ("0 9 13 * FRI", false),
         ("0 0 9 1-7 * +MON", false),
-        ("30 0 9 1-7 * MON", false),
+        ("30 0 9 13 * FRI", false),
         ("0 0 9 ? * MON", false),
         ("0 0 9 *,1 * MON", false),
         ("0 0 9 1-7 * *", false),
+    ] {
+        assert_eq!(text.parse::<Cron>().is_err(), is_rejected, "{text}");
+    }
+}
+
+#[test]
+fn a_range_of_seven_days_is_rejected_beside_a_weekday() {
+    for (text, is_rejected) in [
+        ("30 5 1-7 * MON", true),
+        ("30 5 25-31 3,10 0", true),
+        ("30 5 1-7,15-21 * MON", true),
+        ("10 30 5 08-14 * MON-FRI", true),
+        ("30 5 1-7 * +MON", false),
+        ("30 5 1-7/1 * MON", false),
+        ("30 5 1-6 * MON", false),
+        ("30 5 1-8 * MON", false),
+        ("30 5 1-7 * *", false),
+        ("30 5 1-7 * ?", false),
     ] {
         assert_eq!(text.parse::<Cron>().is_err(), is_rejected, "{text}");
     }
