@@ -6,6 +6,7 @@ use syn::spanned::Spanned;
 
 use super::stacked::Earlier;
 use crate::args::{Args, OnLost, Time, Wait};
+use crate::key::Key;
 use crate::span::generated_at;
 
 /// Generates the builder calls that configure the request. Each call has the span of its argument's value, so that type
@@ -37,6 +38,9 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
     }
     if let Some(tick) = &options.tick {
         set("tick", tick.span(), tick.to_token_stream());
+        if let [Key::Text(_)] = args.keys.as_slice() {
+            set("with_fixed_key", attribute, TokenStream::new());
+        }
     }
     if let Some(remember) = &options.remember {
         set("remember", remember.span(), time(remember, krate));

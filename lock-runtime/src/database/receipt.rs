@@ -15,13 +15,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
 use crate::options::Plan;
-use crate::quorum::Schedule;
+use crate::quorum::{Schedule, TIMESTAMP_TICK_RETENTION};
 use crate::token::LockOwner;
 use crate::util::random::random;
 use crate::util::wall_clock::{after, span};
-
-/// The minimum retention of a job run whose tick is a timestamp. It is long enough for a yearly job.
-const TIMESTAMP_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
 
 /// Proof that a call's work is already done.
 pub(crate) enum Done {

@@ -56,7 +56,8 @@ impl LockRequest {
     ///
     /// The last-run record is kept for eight days after the run, and for a week after each call that finds the job
     /// done. If the tick is a timestamp, a nested job's record is kept at least as long as the enclosing job's, and a
-    /// transaction's idempotency record is kept for 400 days.
+    /// transaction's idempotency record is kept for 400 days. **If your scheduler can pass a tick again after more than eight
+    /// days, add a transaction**, or use the attribute with a literal key, which keeps a timestamp for 400 days.
     pub fn tick(self, tick: impl Into<Tick>) -> LockRequest<Once> {
         self.once(Schedule::Tick(tick.into()))
     }
@@ -64,5 +65,17 @@ impl LockRequest {
     fn once(mut self, schedule: Schedule) -> LockRequest<Once> {
         self.options.schedule = Some(schedule);
         self.typed()
+    }
+}
+
+impl LockRequest<Once> {
+    /// Declares that the job's key is the same in every call, so that keeping its one tick for long costs no memory. The
+    /// attribute and `lockctl run` call this.
+    #[doc(hidden)]
+    pub fn with_fixed_key(mut self) -> Self {
+        if let Some(schedule) = &mut self.options.schedule {
+            schedule.keep_long();
+        }
+        self
     }
 }

@@ -179,7 +179,7 @@ impl Options {
         let request = self.request(locks);
         let mut job = match (self.every, self.tick) {
             (Some(every), _) => request.every(every),
-            (_, Some(tick)) => request.tick(tick),
+            (_, Some(tick)) => request.tick(tick).with_fixed_key(),
             _ => request.cron(self.cron.as_deref()?),
         };
         if let Some(zone) = &self.zone {

@@ -229,3 +229,11 @@ fn a_single_run_is_not_told_to_use_repeat() {
         assert!(!log.contains("repeat"), "{log}");
     }
 }
+
+#[test]
+fn a_timestamp_tick_is_kept_for_400_days() {
+    let site = Site::start(1);
+    site.assert("$RUN --max-hold 1h --tick 2025-01-01T00:00:00Z -- true", 0);
+    let millis = site.fleet.servers()[0].pttl("{shop:k}:lock-record");
+    assert_eq!(millis.cast_unsigned().div_ceil(24 * 3_600_000), 400);
+}

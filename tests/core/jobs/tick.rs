@@ -158,3 +158,30 @@ fn a_number_and_a_time_are_different_ticks() {
     assert_ne!(Tick::from(7_u32), Tick::from(8_u32));
     assert_ne!(Tick::from(7_u32), Tick::from(time));
 }
+
+/// There can be millions of other keys.
+#[tokio::test]
+async fn only_a_timestamp_under_a_literal_key_is_kept_for_400_days() {
+    #[distributed_lock(key = "kept:*", tick = tick, max_hold = "1m")]
+    async fn literal(tick: Tick) -> Result<(), LockError> {
+        of_tenant(1, tick).await
+    }
+    #[distributed_lock(key = "kept:tenant:{id}", tick = tick, max_hold = "1m")]
+    async fn of_tenant(id: u8, tick: Tick) -> Result<(), LockError> {
+        Ok(())
+    }
+
+    for (tick, days) in [(Tick::from(7), 8), ((UNIX_EPOCH + HOUR).into(), 400)] {
+        let fleet = lock_tests::Fleet::start(1);
+        let locks = fleet.patient_manager().await;
+        locks.scope(literal(tick)).await.unwrap();
+        locks.scope(of_tenant(2, tick)).await.unwrap();
+        run(&locks, tick).await.unwrap();
+
+        let kept = ["kept:*", "kept:tenant:1", "kept:tenant:2", "job"].map(|key| {
+            let millis = fleet.servers()[0].pttl(&format!("{{{key}}}:lock-record"));
+            millis.cast_unsigned().div_ceil(24 * 3_600_000)
+        });
+        assert_eq!(kept, [days, 8, 8, 8]);
+    }
+}

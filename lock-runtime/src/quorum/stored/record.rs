@@ -64,6 +64,8 @@ pub struct Tick {
     pub(crate) is_from_clock: bool,
     /// How long the nodes keep this tick's last-run record.
     retention: Duration,
+    /// Whether they keep it for at least [`TIMESTAMP_TICK_RETENTION`], which inner jobs do not inherit.
+    is_kept_long: bool,
 }
 
 impl PartialEq for Tick {
@@ -81,6 +83,7 @@ macro_rules! numbers_are_ticks {
                     is_timestamp: false,
                     is_from_clock: false,
                     retention: TICK_RETENTION,
+                    is_kept_long: false,
                 }
             }
         }
@@ -97,6 +100,7 @@ impl From<SystemTime> for Tick {
             is_timestamp: true,
             is_from_clock: since.is_some_and(|since| since.subsec_nanos() % 1_000_000 != 0),
             retention: TICK_RETENTION,
+            is_kept_long: false,
         }
     }
 }
@@ -104,6 +108,10 @@ impl From<SystemTime> for Tick {
 /// The minimum retention of the last-run record of a job with `tick` or `cron`, and of the empty record that replaces a
 /// last run when an operator clears it. It exceeds a week, so that a weekly job finds its last run.
 const TICK_RETENTION: Duration = Duration::from_hours(8 * 24);
+
+/// The minimum retention of a timestamp tick in the database, and on the nodes if its job has a single key. It is long
+/// enough for a yearly job.
+pub(crate) const TIMESTAMP_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
 
 /// The minimum retention of the record of a job with `every`, so that operators have time to inspect it.
 const MIN_PERIOD_RETENTION: Duration = Duration::from_hours(24);
@@ -133,7 +141,17 @@ impl Schedule {
             },
         ) = self
         {
-            tick.retention = tick.retention.max(enclosing.retention());
+            tick.retention = tick.retention.max(match enclosing {
+                Self::Tick(outer) => outer.retention,
+                _ => enclosing.retention(),
+            });
+        }
+    }
+
+    /// Keeps a timestamp tick for as long as the database does, because a scheduler can pass it until the next one is due.
+    pub(crate) fn keep_long(&mut self) {
+        if let Self::Tick(tick) = self {
+            tick.is_kept_long = tick.is_timestamp;
         }
     }
 
@@ -170,6 +188,7 @@ impl Schedule {
     fn retention(self) -> Duration {
         match self {
             Self::Every(every) => every.saturating_mul(2).max(MIN_PERIOD_RETENTION),
+            Self::Tick(tick) if tick.is_kept_long => tick.retention.max(TIMESTAMP_TICK_RETENTION),
             Self::Tick(tick) => tick.retention,
             Self::Cron(window) => {
                 let two_periods = span(window.due, window.after_next);
