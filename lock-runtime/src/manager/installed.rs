@@ -1,11 +1,12 @@
 //! The manager that guarded functions use, unless the attribute names another one.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use once_cell::sync::OnceCell;
 
 use super::{LockManager, ManagerInner};
+use crate::config::LockManagerBuilder;
 use crate::error::{AlreadyInstalled, ConfigError, LockError};
 use crate::util::mutex::Locked;
 
@@ -17,6 +18,14 @@ static STOPPING: Mutex<Weak<ManagerInner>> = Mutex::new(Weak::new());
 
 /// The last manager from `from_env`, which has the prefix that an implicit manager would get.
 pub(super) static FROM_ENV: Mutex<Weak<ManagerInner>> = Mutex::new(Weak::new());
+
+/// Whether a debug build has used the scope of a manager for tests.
+static HAS_TEST_SCOPE: AtomicBool = AtomicBool::new(false);
+
+const OUTSIDE_TEST_SCOPE: &str = "this process has used the `scope` of a manager for tests, so a call outside that scope \
+    does not connect to the servers in LOCK_NODES; pass the scope on to each task that is spawned, as in \
+    `tokio::spawn(lock_runtime::installed()?.scope(…))`; if the test starts a server, see \
+    docs/guide/testing.md#test-a-real-server";
 
 struct Installed {
     manager: LockManager,
@@ -31,6 +40,14 @@ tokio::task_local! {
 /// Returns the manager of the enclosing [`scope`](LockManager::scope), if there is one.
 pub(crate) fn scoped() -> Option<LockManager> {
     SCOPED.try_with(LockManager::clone).ok()
+}
+
+/// Records that the scope of `manager` is used. A task that escapes a test's scope must not reach a real Redis, where it
+/// would take the locks and record the job runs of a service.
+pub(super) fn note_scope(manager: &ManagerInner) {
+    if cfg!(debug_assertions) && manager.context.test_mode.is_some() {
+        HAS_TEST_SCOPE.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Returns the manager whose prefix guarded functions will use. It creates none, because `install` would then fail.
@@ -100,7 +117,8 @@ pub fn install(manager: LockManager) -> Result<(), AlreadyInstalled> {
 ///
 /// # Errors
 ///
-/// Returns [`LockError::NotConfigured`] if there is no manager and `LOCK_NODES` is unset or invalid.
+/// Returns [`LockError::NotConfigured`] if there is no manager and `LOCK_NODES` is unset or invalid. A debug build that has
+/// used the scope of a manager for tests also returns it instead of connecting to the servers in `LOCK_NODES`.
 pub fn installed() -> Result<LockManager, LockError> {
     if let Some(scoped) = scoped() {
         return Ok(scoped);
@@ -114,24 +132,29 @@ pub fn installed() -> Result<LockManager, LockError> {
     if let Some(inner) = stopping.upgrade() {
         return Ok(LockManager { inner });
     }
-    let from_env = || {
-        LockManager::from_env().map(|manager| Installed {
-            manager,
-            is_implicit: true,
-        })
-    };
-    INSTALLED
-        .get_or_try_init(from_env)
-        .map(|installed| installed.manager.clone())
-        .map_err(|error| match error {
-            ConfigError::NoNodes => LockError::no_manager(
-                "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
-                 `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
-                 server, see docs/guide/testing.md#test-a-real-server",
-            ),
-            error @ ConfigError::SharedTemplate { .. } => LockError::no_manager(error),
-            error => {
-                LockError::no_manager(format!("the environment variables are invalid: {error}"))
-            }
-        })
+    let installed = INSTALLED.get_or_try_init(create_implicit)?;
+    Ok(installed.manager.clone())
+}
+
+fn create_implicit() -> Result<Installed, LockError> {
+    let builder = LockManagerBuilder::from_env().map_err(environment_error)?;
+    if HAS_TEST_SCOPE.load(Ordering::Relaxed) && builder.has_servers() {
+        return Err(LockError::no_manager(OUTSIDE_TEST_SCOPE));
+    }
+    Ok(Installed {
+        manager: builder.build().map_err(environment_error)?,
+        is_implicit: true,
+    })
+}
+
+fn environment_error(error: ConfigError) -> LockError {
+    match error {
+        ConfigError::NoNodes => LockError::no_manager(
+            "call `lock_runtime::install(…)` at startup, or set LOCK_NODES; in a test, call the function inside \
+             `LockManager::in_memory_all_due().scope(…)`, and each task that it spawns too; if the test starts a \
+             server, see docs/guide/testing.md#test-a-real-server",
+        ),
+        error @ ConfigError::SharedTemplate { .. } => LockError::no_manager(error),
+        error => LockError::no_manager(format!("the environment variables are invalid: {error}")),
+    }
 }

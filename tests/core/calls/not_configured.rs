@@ -36,3 +36,40 @@ fn an_invalid_environment_is_named() {
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("variables are invalid"), "{output:?}");
 }
+
+/// It starts itself again for each `LOCK_NODES`.
+#[tokio::test]
+async fn a_task_that_escapes_the_scope_of_a_test_reaches_no_server() {
+    const SCOPE: &str = "LOCK_TEST_SCOPE";
+    if let Ok(scope) = std::env::var(SCOPE) {
+        let locks = match &*scope {
+            "for tests" => LockManager::in_memory(),
+            _ => LockManager::from_env().unwrap(),
+        };
+        let escaped = locks.scope(async { tokio::spawn(async { installed() }).await });
+        return match escaped.await.unwrap() {
+            Ok(_) => println!("has a manager"),
+            Err(error) => println!("{error}"),
+        };
+    }
+
+    let server = lock_tests::RedisServer::start();
+    for (scope, nodes, expected) in [
+        ("for tests", &*server.url(), "pass the scope on"),
+        ("for tests", "memory()", "has a manager"),
+        ("for tests", "none", "has a manager"),
+        ("from the environment", &server.url(), "has a manager"),
+    ] {
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        again.args(["--nocapture", "a_task_that_escapes_the_scope"]);
+        again.envs([
+            (SCOPE, scope),
+            ("LOCK_NODES", nodes),
+            ("LOCK_PREFIX", "shop:"),
+        ]);
+        let output = again.output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains(expected), "{scope}, {nodes}: {output:?}");
+        assert!(!text.contains("install(…)"), "{text}");
+    }
+}
