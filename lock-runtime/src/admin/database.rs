@@ -23,7 +23,7 @@ const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Administrative operations that cover the idempotency records in the `lock_claims_v1` table as well as the nodes.
 ///
 /// Created by [`LockManager::with_database`](crate::LockManager::with_database). The operations still work on the table
-/// while Redis is down. If the database fails, they return the same errors as a call with a transaction.
+/// while Redis is down, except for clearing an in-doubt marker. If the database fails, they return the same errors as a call with a transaction.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WithDatabase<D> {
@@ -36,7 +36,7 @@ pub struct WithDatabase<D> {
 #[non_exhaustive]
 pub struct Cleared {
     /// Whether only the database was cleared, because too few nodes responded or a new call took the lock. The nodes
-    /// may still have their own copy, and the function may still be running.
+    /// may still have their own copy.
     pub only_in_database: bool,
 }
 
@@ -121,42 +121,35 @@ impl<D: Database> WithDatabase<D> {
             PROBE.into(),
             None,
         );
-        let (severity, summary, impact, fix) = match async { row.await?.check_privileges().await }
-            .await
-        {
-            Ok(roles) if !roles.is_empty() => {
-                let names: Vec<_> = roles.iter().map(|role| role.name).collect();
-                (
+        let (severity, summary, impact, fix) =
+            match async { row.await?.check_privileges().await }.await {
+                Ok(roles) if !roles.is_empty() => (
                     Severity::Problem,
-                    format!(
-                        "the table `lock_claims_v1` is open to {}",
-                        names.join(" and ")
-                    ),
-                    "clients of the database's HTTP API can read stored results, or delete them so that payments run again",
-                    exposure::FIX.to_owned(),
-                )
-            }
-            Ok(_) => (
-                Severity::Note,
-                "the table `lock_claims_v1` exists, and this user may change it".to_owned(),
-                "none, if the services use the same user",
-                "none".to_owned(),
-            ),
-            Err(error) => {
-                let reason = match error {
-                    LockError::DatabaseDown { reason, .. }
-                    | LockError::TransactionRefused { reason, .. } => reason.to_string(),
-                    other => other.to_string(),
-                };
-                let summary = "the table `lock_claims_v1` cannot be used".to_owned();
-                (
-                    Severity::Problem,
-                    summary,
-                    "each call with `database` fails",
-                    reason,
-                )
-            }
-        };
+                    exposure::summary(&roles),
+                    exposure::IMPACT,
+                    exposure::fix(&roles),
+                ),
+                Ok(_) => (
+                    Severity::Note,
+                    "the table `lock_claims_v1` exists, and this user may change it".to_owned(),
+                    "none, if the services use the same user",
+                    "none".to_owned(),
+                ),
+                Err(error) => {
+                    let reason = match error {
+                        LockError::DatabaseDown { reason, .. }
+                        | LockError::TransactionRefused { reason, .. } => reason.to_string(),
+                        other => other.to_string(),
+                    };
+                    let summary = "the table `lock_claims_v1` cannot be used".to_owned();
+                    (
+                        Severity::Problem,
+                        summary,
+                        "each call with `database` fails",
+                        reason,
+                    )
+                }
+            };
         let position = report
             .findings
             .partition_point(|other| other.severity > severity);
@@ -179,7 +172,8 @@ impl<D: Database> WithDatabase<D> {
     ///
     /// - [`Busy`](LockError::Busy) if the lock is held, because the function may be running.
     /// - [`InvalidCall`](LockError::InvalidCall) if the idempotency record is a job run.
-    /// - [`NoQuorum`](LockError::NoQuorum) if too few nodes respond and the table has no record for the key.
+    /// - [`NoQuorum`](LockError::NoQuorum) if too few nodes respond, and the table has an in-doubt marker or no record for
+    ///   the key. Only the nodes can tell whether a marker's function is still running.
     pub async fn clear_result(&self, key: impl Into<LockKey>) -> Result<Cleared, LockError> {
         opaque_future(self.clear(Clear::Result, key.into())).await
     }
@@ -217,6 +211,10 @@ impl<D: Database> WithDatabase<D> {
         };
         if let Some(reason) = other {
             return Err(LockError::invalid_call(&key, reason));
+        }
+        if lock.receipt == Some(ReceiptKind::Mark) && status != LockStatus::Free {
+            let reason = "its in-doubt marker is not cleared, because too few lock nodes confirm that its function has ended; try again when Redis is back";
+            return Err(LockError::no_quorum(&key, reason, Vec::new()));
         }
         if let Some(seen) = &seen {
             let row = locked_row::lock(

@@ -8,12 +8,9 @@ use super::statements::{BEGIN_TABLE_CHANGE, HAS_ACCESS, HAS_ROW_SECURITY, OWN_PR
 use super::{DatabaseError, Dialect, Session};
 use crate::telemetry::{log, log_or_print};
 
-pub(crate) const FIX: &str = "as the table's owner, grant the service's own role SELECT, INSERT, UPDATE and DELETE on it, \
-    and then run `REVOKE ALL ON lock_claims_v1 FROM PUBLIC, anon, authenticated`, or enable row-level security";
-
 #[derive(Clone, Copy)]
 pub(crate) struct ApiRole {
-    pub(crate) name: &'static str,
+    name: &'static str,
     revoke: &'static str,
 }
 
@@ -27,6 +24,30 @@ const API_ROLES: [ApiRole; 2] = [
         revoke: "REVOKE ALL ON lock_claims_v1 FROM authenticated",
     },
 ];
+
+/// Describes the access of these roles.
+pub(crate) fn summary(roles: &[ApiRole]) -> String {
+    format!(
+        "the table `lock_claims_v1` is open to {}",
+        names(roles, " and ")
+    )
+}
+
+pub(crate) const IMPACT: &str = "clients of the database's HTTP API can read stored results, or delete them so that payments run again";
+
+/// Names only the given roles, because the statement would fail for one that does not exist.
+pub(crate) fn fix(roles: &[ApiRole]) -> String {
+    format!(
+        "as the table's owner, run `GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1 TO` the service's own role, \
+         and then `REVOKE ALL ON lock_claims_v1 FROM PUBLIC, {} CASCADE`; or enable row-level security on the table",
+        names(roles, ", ")
+    )
+}
+
+fn names(roles: &[ApiRole], separator: &str) -> String {
+    let names: Vec<_> = roles.iter().map(|role| role.name).collect();
+    names.join(separator)
+}
 
 /// Returns the roles that can use the table. With row-level security, its policies decide, so there are none.
 pub(crate) async fn roles_with_access(
@@ -52,10 +73,17 @@ async fn has_access(session: &mut impl Session, role: ApiRole) -> Result<bool, D
     Ok(row.is_some())
 }
 
-/// Revokes the roles' privileges, and logs an error for each that keeps its access. It fails only if the database is
-/// down, because the table can still be used.
+/// Revokes the roles' privileges, and fails if one is known to keep its access. If the check itself fails although the
+/// database is up, it only logs that, because the table may be safe.
 pub(super) async fn revoke_access(session: &mut impl Session) -> Result<(), DatabaseError> {
-    match try_revoke_access(session).await {
+    let mut remaining = Vec::new();
+    let checked = try_revoke_access(session, &mut remaining).await;
+    if !remaining.is_empty() {
+        let (summary, fix) = (summary(&remaining), fix(&remaining));
+        let message = format!("{summary}, so {IMPACT}, and this user cannot revoke that; {fix}");
+        return Err(DatabaseError::new(Some("42501"), message));
+    }
+    match checked {
         Err(error) if Cause::of(&error) != Cause::Down => {
             let error = tracing::field::display(error);
             log_or_print!(
@@ -69,21 +97,19 @@ pub(super) async fn revoke_access(session: &mut impl Session) -> Result<(), Data
     }
 }
 
-async fn try_revoke_access(session: &mut impl Session) -> Result<(), DatabaseError> {
+/// Adds the roles that keep their access to `remaining`.
+async fn try_revoke_access(
+    session: &mut impl Session,
+    remaining: &mut Vec<ApiRole>,
+) -> Result<(), DatabaseError> {
     for role in roles_with_access(session).await? {
         match revoke(session, role).await {
-            // For example, the role has granted its privileges to another. The error below names the remedy.
+            // For example, the role has granted its privileges to another.
             Err(error) if Cause::of(&error) != Cause::Down => session.rollback().await?,
             result => result?,
         }
         if has_access(session, role).await? {
-            let (role, fix) = (role.name, FIX);
-            log_or_print!(
-                error,
-                role,
-                fix,
-                "a role of the database's HTTP API can read or delete the records in lock_claims_v1"
-            );
+            remaining.push(role);
         } else {
             log!(
                 info,

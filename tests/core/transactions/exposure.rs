@@ -116,9 +116,8 @@ async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own
         ),
     ] {
         migrate(&postgres, setup);
-        let (db, before) = (log_in(&postgres, user).await, errors());
-        create_table(&db).await.unwrap();
-        assert_eq!(errors() - before, remaining, "{setup}");
+        let db = log_in(&postgres, user).await;
+        let error = create_table(&db).await.unwrap_err().to_string();
         let problem = problem(&db).await.unwrap();
         assert!(problem.contains("is open to"), "{setup}: {problem}");
         assert_eq!(
@@ -126,6 +125,25 @@ async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own
             remaining == 2,
             "{setup}"
         );
+        assert!(error.starts_with(&problem), "{setup}: {error}");
+
+        if user == "authenticated" {
+            postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
+        } else {
+            let quoted: Vec<_> = error.split('`').collect();
+            postgres.query(&format!("{} {user}; {}", quoted[3], quoted[5]));
+        }
+        create_table(&db).await.unwrap();
         postgres.query("DROP TABLE lock_claims_v1");
     }
+}
+
+#[tokio::test]
+async fn a_check_that_fails_is_only_logged() {
+    let postgres = supabase();
+    migrate(&postgres, "REVOKE ALL ON FUNCTION to_regrole FROM PUBLIC");
+    create_table(&log_in(&postgres, "owner").await)
+        .await
+        .unwrap();
+    assert_eq!(errors(), 1);
 }

@@ -86,18 +86,15 @@ async fn sees_and_clears(db: impl Database + SharedDatabase) {
         for cleared in [
             both.clear_last_run("job").await,
             both.clear_result("pay:done").await,
-            both.clear_result("pay:öpen ,").await,
         ] {
             assert_eq!(cleared.unwrap().only_in_database, is_down);
         }
-        assert!(
-            both.list("", 10)
-                .await
-                .unwrap()
-                .locks
-                .iter()
-                .all(|lock| lock.receipt.is_none())
-        );
+        // Without Redis, the marker's function may still be running.
+        let marker = both.clear_result("pay:öpen ,").await;
+        assert_eq!(marker.is_err_and(|error| error.is_outage()), is_down);
+        let locks = both.list("", 10).await.unwrap().locks;
+        let left = locks.iter().find_map(|lock| lock.receipt);
+        assert_eq!(left, is_down.then_some(ReceiptKind::Mark));
     }
     assert!(both.clear_result("pay:done").await.unwrap_err().is_outage());
 }
