@@ -122,6 +122,9 @@ static SQLITE_RECEIPTS: LazyLock<ReceiptStatements> = LazyLock::new(|| {
 pub(super) static MARK_EARLY_END: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/sqlite/mark_early_end.sql"), &[SQLITE_NOW]));
 
+/// Returns a row if the last write of an `SQLite` connection has changed one.
+pub(super) const HAS_CHANGED_ROW: &str = "SELECT CAST('-' AS BLOB) WHERE changes() > 0";
+
 static LOWER_LOCK_TIMEOUT: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/postgres/lower_lock_timeout.sql"), &[]));
 

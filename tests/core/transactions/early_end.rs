@@ -163,3 +163,30 @@ async fn a_marker_that_cannot_be_written_is_logged() {
     let line = "ERROR message=transaction ended early, and a retry may repeat its work";
     assert!(lock_tests::logs::captured().contains(line));
 }
+
+#[tokio::test]
+async fn a_rollback_by_sqlite_does_not_wait_for_the_next_writer() {
+    lock_tests::logs::capture();
+    let (directory, db) = sqlite().await;
+    let trigger =
+        "CREATE TRIGGER refuse BEFORE INSERT ON ledger BEGIN SELECT RAISE(ROLLBACK, 'no'); END";
+    sqlx::query(trigger).execute(&db).await.unwrap();
+    let other = any(&format!("sqlite://{}/db", directory.path().display())).await;
+
+    let (sender, writer) = tokio::sync::oneshot::channel();
+    let lock = alone().lock("pay").remember(HOUR).transaction(&db);
+    let ended = lock.run(move |tx, _| {
+        Box::pin(async move {
+            let refused = sqlx::Executor::execute(tx, "INSERT INTO ledger DEFAULT VALUES").await;
+            let writer = other.begin_with("BEGIN IMMEDIATE").await.unwrap();
+            sender.send(writer).unwrap();
+            refused.map(drop)
+        })
+    });
+    ended.await.unwrap().unwrap_err();
+    let log = lock_tests::logs::captured();
+    assert!(!log.contains("ended early"), "{log}");
+
+    writer.await.unwrap().rollback().await.unwrap();
+    assert!(call(&db, "pay", "SELECT 1", true).await.unwrap());
+}

@@ -7,7 +7,7 @@ use super::standby;
 use crate::database::failure::Cause;
 use crate::database::limits::{Limits, discard_on_timeout};
 use crate::database::receipt::{Mark, Stored, split_number};
-use crate::database::statements::{MARK_EARLY_END, PROBE_TRANSACTION};
+use crate::database::statements::{HAS_CHANGED_ROW, MARK_EARLY_END, PROBE_TRANSACTION};
 use crate::database::{DatabaseError, Dialect, Session};
 use crate::lease::{LeaseInner, no_return};
 use crate::options::Plan;
@@ -97,12 +97,18 @@ pub(super) async fn mark_and_roll_back(
     lease: &LeaseInner,
     has_lost_claim: bool,
 ) -> Result<bool, DatabaseError> {
+    // SQLite ends a transaction by itself after some failed writes, and a body that returns that error has committed
+    // nothing. This is a separate read, because even an `INSERT` of no row would wait for another writer.
+    if !has_lost_claim && !matches!(session.query(HAS_CHANGED_ROW, &[]).await, Ok(Some(_))) {
+        session.rollback().await?;
+        return Ok(false);
+    }
+
     let key = lease.plan.lock.key.prefixed(&lease.context().prefix);
     let mark = new_mark(&lease.plan);
     let text = mark.encode();
     let millis = mark.left.as_millis().to_string();
-    let has_continued: &[u8] = if has_lost_claim { b"1" } else { b"" };
-    let parameters = [key.as_bytes(), &text, millis.as_bytes(), has_continued];
+    let parameters = [key.as_bytes(), &text, millis.as_bytes()];
 
     let marked = session.query(&MARK_EARLY_END, &parameters).await;
     let rolled_back = session.rollback().await;

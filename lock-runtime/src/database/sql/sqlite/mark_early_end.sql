@@ -1,12 +1,7 @@
 -- Stores the in-doubt marker $2 for the key $1, for $3 milliseconds, unless the key has an unexpired record. Returns the
 -- row's owner if it has done so. The caller rolls back afterwards, so the marker stays only if the transaction had ended.
---
--- SQLite ends a transaction by itself after some failed writes, and a body that returns that error has committed
--- nothing. So the marker needs a last write that changed a row, or a body that has continued to its end ($4 is not
--- empty).
 INSERT INTO lock_claims_v1 AS claim (key, owner, expires_ms, receipt, receipt_ends_ms)
-SELECT $1, CAST('none' AS BLOB), {now_ms} + CAST($3 AS INTEGER), $2, {now_ms} + CAST($3 AS INTEGER)
-WHERE changes() > 0 OR length($4) > 0
+VALUES ($1, CAST('none' AS BLOB), {now_ms} + CAST($3 AS INTEGER), $2, {now_ms} + CAST($3 AS INTEGER))
 ON CONFLICT (key) DO UPDATE SET
     expires_ms = MAX(claim.expires_ms, excluded.expires_ms),
     receipt = excluded.receipt,
