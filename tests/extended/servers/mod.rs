@@ -12,6 +12,7 @@ mod managed;
 mod promotion;
 mod replicas;
 mod resent;
+mod round_numbers;
 mod sentinel;
 mod tls;
 mod vanished;

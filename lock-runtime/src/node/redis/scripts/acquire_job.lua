@@ -55,7 +55,7 @@ if record then
     if left > 0 and added > needed / 16 and after_begin + after_success < 2 ^ 52 then
       local longer = head .. string.format(' %.0f %.0f', after_begin + added, after_success + added) .. rest
       -- After this first write, a server with full memory accepts the second one. If it rejects both, the job is still done.
-      redis.pcall('PEXPIRE', record_key, left)
+      redis.pcall('PEXPIRE', record_key, digits(left))
       if redis.pcall('SET', record_key, longer, 'PX', retention).ok then
         record, left = longer, needed
       end

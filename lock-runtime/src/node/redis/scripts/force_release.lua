@@ -23,5 +23,5 @@ local tombstone = owner or revoked_owner
 if string.sub(tombstone, 1, #TOMBSTONE_PREFIX) ~= TOMBSTONE_PREFIX then
   tombstone = TOMBSTONE_PREFIX .. tombstone
 end
-force_set(lock_key, tombstone, remaining)
+force_set(lock_key, tombstone, digits(remaining))
 return {owner, remaining}

@@ -7,11 +7,11 @@ local owner = redis.call('GET', lock_key)
 if ARGV[2] ~= '1' then
   -- A holder's lease can be longer than the `max_ttl` that the operator has configured.
   local lease = owner ~= PAUSE and redis.call('PTTL', lock_key) or 0
-  force_set(lock_key, PAUSE, math.max(millis, lease))
+  force_set(lock_key, PAUSE, digits(math.max(millis, lease)))
 elseif owner == PAUSE then
   local remaining = redis.call('PTTL', lock_key)
   if remaining < 0 or remaining > millis then
-    redis.call('PEXPIRE', lock_key, millis)
+    redis.call('PEXPIRE', lock_key, digits(millis))
   end
 end
 return {redis.call('GET', lock_key), redis.call('PTTL', lock_key)}

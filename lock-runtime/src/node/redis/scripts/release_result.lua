@@ -36,7 +36,7 @@ if token and token > stored and (is_chosen or token >= (tonumber(text_of(fence_k
   if result then
     -- A result outlives the one that it replaces, which an unreachable node may still have.
     local left = stored > 0 and redis.call('PTTL', result_key) or 0
-    force_set(result_key, result, left > tonumber(result_ttl) and string.format('%d', left) or result_ttl)
+    force_set(result_key, result, left > tonumber(result_ttl) and digits(left) or result_ttl)
     stored = token
   end
 elseif token == stored then
