@@ -31,7 +31,7 @@ use file::Entries;
 /// `database` must be new for each run. This function creates `lock_claims_v1` there, loads the file's results, and runs
 /// `calls` in the [`scope`](LockManager::scope) of its own in-memory manager, on which every job is due. A replayed call
 /// does not run its body, so each call must work on the test's own inserts alone. No key or request may contain today's
-/// date or a random value. `docs/guide/testing.md` has an example.
+/// date or a random value, and each `remember` and schedule must be the same in every run of the test. `docs/guide/testing.md` has an example.
 ///
 /// It works with every driver, and each test needs its own file. It checks each job, each call with `once_per` or with
 /// `remember` and `database`, and each plain lock outside any other lock, except semaphores. It skips a call in the
@@ -55,7 +55,7 @@ use file::Entries;
 /// # Panics
 ///
 /// Panics if a recorded result is not replayed, a recorded job key or lock key is not used, `remember` is shorter or a
-/// schedule is different than recorded, a replayed value has a field that no result of its function has, or a call ends
+/// schedule is different than recorded (except in the period of `every`), a replayed value has a field that no result of its function has, or a call ends
 /// without a stored result, even if `calls` ignores its error. It then leaves the file unchanged.
 ///
 /// It also panics after it has added new keys or settings to the file, so that a missing or outdated file never passes in CI.
@@ -145,7 +145,7 @@ fn extended(mut entries: Entries, seen: Observed, records: &Records) -> Entries 
         let record = records.get(&key).filter(|_| call.schedule.is_none());
         let entry = entries.entry(key).or_default();
         entry.record = entry.record.take().or(record.cloned());
-        entry.schedule = call.schedule;
+        entry.schedule = entry.schedule.take().or(call.schedule);
         entry.remember_ms = call.remember_ms;
         match &mut entry.locks_of_every_call {
             // A replay skips the body, so a stored cart's retry takes locks that it did not take in the first run.

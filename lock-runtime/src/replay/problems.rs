@@ -1,5 +1,6 @@
 //! Compares the calls of a replay test with its file and the table, and explains each difference.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::fields;
@@ -103,7 +104,8 @@ fn shorter_remember(entry: &Entry, call: &CallsOfKey) -> Option<String> {
 
 fn other_schedule(entry: &Entry, call: &CallsOfKey) -> Option<String> {
     let recorded = entry.schedule.as_ref()?;
-    let now = call.schedule.as_ref().filter(|it| *it != recorded)?;
+    let is_other = |now: &&String| without_periods(now) != without_periods(recorded);
+    let now = call.schedule.as_ref().filter(is_other)?;
     Some(format!(
         "has the schedule `{}` instead of `{}`, so a run can be repeated or skipped. Restore it. If the change is \
          deliberate, follow \"Change a schedule\" in the library's docs/operations/rollouts.md, and then delete \
@@ -111,6 +113,19 @@ fn other_schedule(entry: &Entry, call: &CallsOfKey) -> Option<String> {
         Escaped(now),
         Escaped(recorded)
     ))
+}
+
+/// Returns the schedules of a job's copies. Another period of `every` neither repeats nor skips a run, so it is left out.
+fn without_periods(schedules: &str) -> BTreeSet<&str> {
+    let each = schedules.split(" and ");
+    each.map(|it| {
+        if it.starts_with("every ") {
+            "every"
+        } else {
+            it
+        }
+    })
+    .collect()
 }
 
 fn unrecorded_fields(key: &str, observed: &Observed, records: &Records) -> Option<String> {

@@ -79,8 +79,10 @@ async fn another_schedule_or_zone_fails() {
 
     recording.edit("replay-job:report", |entry| drop(entry.remove("schedule")));
     recording.assert_adds(async |_| periodic(HOUR).await).await;
-    let parts = ["`every 2h` instead of `every 1h`"];
+    let other_period = async |_: &SqlitePool| periodic(HOUR * 2).await;
+    assert_eq!(recording.run(other_period).await, None);
+    let parts = ["instead of `every 1h`"];
     recording
-        .assert_fails(async |_| periodic(HOUR * 2).await, &parts)
+        .assert_fails(async |_| report("0 * * * *", "UTC", HOUR).await, &parts)
         .await;
 }
