@@ -3,7 +3,7 @@
 //! Transactions begin through Diesel's transaction manager, so a nested transaction in the body becomes a savepoint.
 //!
 //! A connection inside `begin_test_transaction` is rejected, because the call would commit that transaction. If bb8's
-//! test on checkout gets no response, bb8 puts the connection back, which is why users must turn that test off.
+//! default test on checkout is cancelled, bb8 puts the connection back, so `docs/reference/databases.md` prints another test.
 
 use std::fmt;
 use std::num::NonZeroU32;

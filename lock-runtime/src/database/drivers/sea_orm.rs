@@ -194,15 +194,17 @@ impl Drop for SeaSession {
             return;
         };
 
-        // The server ends a discarded connection, because `close` only works if sqlx has its tokio feature.
-        let sql = if self.is_discarded {
+        // The server ends a discarded connection too, because `close` only works if sqlx has its tokio feature. That
+        // alone is not enough, because the user may lack the permission.
+        let is_discarded = self.is_discarded;
+        let sql = if is_discarded {
             "ROLLBACK; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())"
         } else {
             ""
         };
         spawn(async move {
             let cleanup = timeout(ROLLBACK_TIMEOUT, transaction.execute_unprepared(sql)).await;
-            if cleanup.is_err() {
+            if is_discarded || cleanup.is_err() {
                 close(transaction);
             }
         });

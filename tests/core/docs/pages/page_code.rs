@@ -66,6 +66,7 @@ const EXCERPTS: [(&str, &[&str]); 11] = [
         "docs/reference/databases.md",
         &[
             "tests/extended/docs/transactions/fee.rs",
+            "tests/orms/tests/orms/bb8_pool.rs",
             "tests/orms/tests/orms/recipes.rs",
         ],
     ),

@@ -8,7 +8,7 @@ use lock_tests::Postgres;
 use lock_tests::drivers::Driver;
 use sea_orm::{ConnectionTrait, DatabaseConnection, TransactionTrait};
 
-use super::{Deadpool, SeaOrm};
+use super::{Bb8, Deadpool, SeaOrm};
 
 #[distributed_lock(key = "k", ttl = "30s", manager = LockManager::in_memory(), database = db, transaction = tx)]
 async fn fail_to_nest(db: &DatabaseConnection, is_dropped: bool) -> anyhow::Result<()> {
@@ -40,7 +40,7 @@ async fn only_claim(db: &DatabaseConnection) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The role may not end the connections of the user, but `SeaORM` has no other way to close one.
+/// The role may not end the connections of the user, and that is the only way to close one without sqlx's tokio feature.
 #[tokio::test]
 async fn a_read_only_connection_is_closed_although_it_has_another_role() {
     let postgres = Postgres::start();
@@ -70,5 +70,33 @@ async fn a_test_transaction_is_refused_each_time() {
     drop(connection);
     for _ in 0..2 {
         nothing(&db).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn a_discarded_connection_is_closed_although_the_user_may_not_end_it() {
+    let postgres = Postgres::start();
+    postgres.query(lock_runtime::transaction::CREATE_TABLE);
+    postgres.query("CREATE USER service; GRANT ALL ON lock_claims_v1 TO service");
+    postgres.query("REVOKE ALL ON FUNCTION pg_terminate_backend FROM PUBLIC");
+    postgres.query("ALTER USER service SET default_transaction_read_only = on");
+    let db = SeaOrm::pool(&postgres.url().replace("tests@", "service@"), 1).await;
+    only_claim(&db).await.unwrap_err();
+    postgres.query("ALTER USER service RESET default_transaction_read_only");
+    only_claim(&db).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_call_gets_a_connection_of_bb8_from_before_a_restart() {
+    let mut postgres = Postgres::start();
+    let db = Bb8::pool(&postgres.url(), 3).await;
+    create_table(&db).await.unwrap();
+    drop(tokio::try_join!(db.get(), db.get(), db.get()).unwrap());
+    postgres.stop();
+    postgres.start_again();
+    for _ in 0..3 {
+        let lock = LockManager::in_memory().lock("k").transaction(&db);
+        let call = lock.run(|tx, _| Bb8::execute(tx, "SELECT 1".to_owned()));
+        call.await.unwrap().unwrap();
     }
 }

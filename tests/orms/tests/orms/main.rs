@@ -1,6 +1,7 @@
 //! The drivers of `SeaORM` and diesel-async pass the tests of all drivers.
 
 mod advice;
+mod bb8_pool;
 mod leftovers;
 mod once;
 mod recipes;
@@ -92,12 +93,7 @@ diesel_driver!(Deadpool, deadpool, |url, connections| {
 });
 
 diesel_driver!(Bb8, bb8, |url, connections| {
-    let builder = bb8::Pool::builder().max_size(connections);
-    builder
-        .connection_timeout(PATIENCE)
-        // As the manual advises, because bb8 keeps a connection whose test was cancelled.
-        .test_on_check_out(false)
-        .build_unchecked(manager(url))
+    bb8_pool::open_pool(&url.replace("localhost:5432", ""), connections)
 });
 
 driver_tests!(sea_orm_2, SeaOrm);
