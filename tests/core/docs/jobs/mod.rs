@@ -18,8 +18,8 @@ fn the_pages_print_these_recipes() {
         include_str!("leader.rs"),
         include_str!("month.rs"),
         include_str!("sequence.rs"),
-        include_str!("fortnight.rs"),
         include_str!("setting.rs"),
+        include_str!("../../../extended/docs/jobs/fortnight.rs"),
         include_str!("../../../extended/docs/jobs/tenants.rs"),
         include_str!("../../../extended/docs/jobs/mailing.rs"),
     ] {
@@ -171,6 +171,15 @@ mod scheduler {
         assert_eq!(begun(), ["01 00:00", "01 00:00", "01 00:01"]);
         assert_eq!(SUCCESSES.get(), 1);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restart_within_a_year_does_not_repeat_the_last_tick() {
+        for _restart in 0..2 {
+            pod().scope(send_invoices(time("01 00:00"))).await.unwrap();
+            tokio::time::sleep(DAY * 399).await;
+        }
+        assert_eq!(SUCCESSES.get(), 1);
+    }
 }
 
 mod exclusive {
@@ -255,50 +264,24 @@ mod leader {
     }
 }
 
-mod sequence_and_fortnight {
+mod sequence {
+    use self::{step as import, step as report};
     use crate::jobs::pods::*;
+    include!("sequence.rs");
 
     async fn step() -> anyhow::Result<()> {
         work().await;
         Ok(())
     }
 
-    mod sequence {
-        use super::{step as import, step as report, *};
-        include!("sequence.rs");
-
-        #[tokio::test(start_paused = true)]
-        async fn the_report_follows_a_whole_import_even_after_a_rollout() {
-            TAKES.set(MINUTE * 10);
-            let old = start(|locks| tokio::spawn(locks.repeat(nightly)));
-            until("01 03:02").await;
-            start(|locks| tokio::spawn(locks.repeat(nightly)));
-            stop(old).await;
-            until("01 04:00").await;
-            assert_eq!(begun(), ["01 03:00", "01 03:02", "01 03:12"]);
-        }
-    }
-
-    mod fortnight {
-        use super::{step as prepare_payslips, *};
-        include!("fortnight.rs");
-
-        #[tokio::test(start_paused = true)]
-        async fn it_runs_late_after_an_outage_of_days() {
-            until("06 12:00").await;
-            pod().scope(payroll()).await.unwrap();
-            assert_eq!(begun(), ["06 12:00"]);
-        }
-
-        #[tokio::test(start_paused = true)]
-        async fn it_runs_every_second_wednesday_on_new_pods() {
-            for day in 1..=31 {
-                until(&format!("{day:02} 03:01")).await;
-                for _replica in 0..2 {
-                    pod().scope(payroll()).await.unwrap();
-                }
-            }
-            assert_eq!(begun(), ["01 03:01", "15 03:01", "29 03:01"]);
-        }
+    #[tokio::test(start_paused = true)]
+    async fn the_report_follows_a_whole_import_even_after_a_rollout() {
+        TAKES.set(MINUTE * 10);
+        let old = start(|locks| tokio::spawn(locks.repeat(nightly)));
+        until("01 03:02").await;
+        start(|locks| tokio::spawn(locks.repeat(nightly)));
+        stop(old).await;
+        until("01 04:00").await;
+        assert_eq!(begun(), ["01 03:00", "01 03:02", "01 03:12"]);
     }
 }

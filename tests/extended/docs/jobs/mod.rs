@@ -2,3 +2,4 @@
 
 mod billing;
 mod no_retry;
+mod payroll;

@@ -1,7 +1,7 @@
-//! Buys the stored cart for each line `CUSTOMER ID`, and prints its outcome.
+//! Buys the stored cart for each line `CUSTOMER ID VERSION`, and prints its outcome.
 
 use lock_runtime::{IdempotencyKey, LockError, distributed_lock};
-use sqlx::{PgPool, query, query_as, query_scalar};
+use sqlx::{PgConnection, PgPool, query, query_as, query_scalar};
 
 #[derive(Debug, thiserror::Error)]
 enum PayError {
@@ -41,19 +41,20 @@ async fn buy_without_second_read(
 pub(super) async fn serve(db: &PgPool, is_control: bool) -> anyhow::Result<()> {
     for line in std::io::stdin().lines() {
         let line = line?;
-        let Some((customer, id)) = line.split_once(' ') else {
-            anyhow::bail!("a line needs a customer and an id");
+        let [customer, id, version] = line.split(' ').collect::<Vec<_>>()[..] else {
+            anyhow::bail!("a line needs a customer, an id and a version");
         };
 
         let (db, customer, id) = (db.clone(), customer.parse()?, id.parse()?);
         let bought = if is_control {
             buy_without_second_read(db, customer, id).await
         } else {
-            buy_cart(db, customer, id).await
+            buy_cart(db, customer, id, version.parse()?).await
         };
         match bought {
             Ok(Ok(order)) => println!("order {order}"),
             Ok(Err(decline)) => println!("{decline:?}"),
+            Err(PayError::Lock(error)) if error.http_status() == 422 => println!("422"),
             Err(error) => println!("failed: {error}"),
         }
     }

@@ -10,6 +10,19 @@ enum CartDeclined {
     SoldOut(i64),
 }
 
+/// Returns the cart's version, and raises it.
+/// Call this first in each transaction that edits the cart.
+async fn raise_version(tx: &mut PgConnection, customer: i64) -> sqlx::Result<i64> {
+    query_scalar(
+        "INSERT INTO cart_versions VALUES ($1, 1)
+         ON CONFLICT (customer) DO UPDATE SET version = cart_versions.version + 1
+         RETURNING version - 1",
+    )
+    .bind(customer)
+    .fetch_one(tx)
+    .await
+}
+
 /// Returns the id of the order.
 #[distributed_lock(
     keys = ["customer:{customer}", for item in lines.keys() { "item:{item}" }],
@@ -23,7 +36,13 @@ async fn check_out(
     customer: i64,
     id: IdempotencyKey,
     lines: Lines,
+    version: i64,
 ) -> Result<Result<i64, CartDeclined>, PayError> {
+    let current = raise_version(tx, customer).await?;
+    if version != current {
+        return Ok(Err(CartDeclined::Changed));
+    }
+
     let taken = query_as("DELETE FROM cart_lines WHERE customer = $1 RETURNING item, quantity")
         .bind(customer)
         .fetch_all(&mut *tx)
@@ -60,11 +79,12 @@ async fn check_out(
     Ok(Ok(order))
 }
 
-/// Your handler calls this.
+/// Your handler calls this, with the version that the client has sent.
 async fn buy_cart(
     db: PgPool,
     customer: i64,
     id: IdempotencyKey,
+    version: i64,
 ) -> Result<Result<i64, CartDeclined>, PayError> {
     let lines = query_as("SELECT item, quantity FROM cart_lines WHERE customer = $1")
         .bind(customer)
@@ -72,5 +92,5 @@ async fn buy_cart(
         .await?;
 
     // Make the call even if the cart is empty, because a retry finds it empty.
-    check_out(db, customer, id, Lines::from_iter(lines)).await
+    check_out(db, customer, id, Lines::from_iter(lines), version).await
 }

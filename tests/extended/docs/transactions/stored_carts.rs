@@ -57,7 +57,7 @@ impl Shop {
     async fn buy_in_two_tabs(&self, arguments: &[&str]) -> [String; 2] {
         let [mut one, mut other] = [(); 2].map(|()| self.replica(arguments));
         let gate = self.close_gate("cart_lines").await;
-        let first = buy(&mut one, "7 first-tab");
+        let first = buy(&mut one, "7 first-tab 0");
         let second = async {
             until(&self.postgres, WAITING, "1").await;
             let open = async {
@@ -65,7 +65,7 @@ impl Shop {
                 eventually(DEADLINE, "the second tab waits for the lock", is_waiting).await;
                 gate.rollback().await.unwrap();
             };
-            tokio::join!(buy(&mut other, "7 second-tab"), open).0
+            tokio::join!(buy(&mut other, "7 second-tab 0"), open).0
         };
         tokio::join!(first, second).into()
     }
@@ -76,19 +76,48 @@ fn the_page_prints_the_recipe() {
     assert!(PAGE.contains(include_str!("stored_cart.rs")));
 }
 
+/// What an edit of the cart runs first.
+const RAISE: &str = "INSERT INTO cart_versions VALUES (7, 1) ON CONFLICT (customer) DO UPDATE SET version = cart_versions.version + 1";
+
 #[tokio::test]
-async fn two_tabs_make_one_order_and_a_retry_gets_its_result() {
+async fn two_tabs_make_one_order_a_retry_gets_its_result_and_a_reused_key_422() {
     let shop = Shop::start().await;
-    assert_eq!(shop.buy_in_two_tabs(&[]).await, ["order 1", "Empty"]);
+    assert_eq!(shop.buy_in_two_tabs(&[]).await, ["order 1", "Changed"]);
 
     let mut replica = shop.replica(&[]);
-    assert_eq!(buy(&mut replica, "7 first-tab").await, "order 1");
+    assert_eq!(buy(&mut replica, "7 first-tab 0").await, "order 1");
+    assert_eq!(buy(&mut replica, "7 reloaded 1").await, "Empty");
     shop.postgres
-        .query("INSERT INTO cart_lines VALUES (7, 3, 1)");
-    assert_eq!(buy(&mut replica, "7 first-tab").await, "order 1");
-    assert_eq!(buy(&mut replica, "7 second-tab").await, "Empty");
+        .query(&format!("{RAISE}; INSERT INTO cart_lines VALUES (7, 3, 1)"));
+    assert_eq!(buy(&mut replica, "7 first-tab 0").await, "order 1");
+    assert_eq!(buy(&mut replica, "7 first-tab 2").await, "422");
+    assert_eq!(buy(&mut replica, "7 unseen 1").await, "Changed");
     let books = [CART, SOLD, STOCK].map(|sql| shop.postgres.query(sql));
     assert_eq!(books, ["3x1", "1x2 2x1", "8 9 10"]);
+    assert_eq!(buy(&mut replica, "7 seen 2").await, "order 2");
+}
+
+#[distributed_lock(once_per = "deployed-cart:{id}", name = "cart", ignore = [_lines], database = db, transaction = _tx)]
+async fn deployed(db: &PgPool, id: u8, _lines: u8) -> Result<String, Error> {
+    Ok("old".to_owned())
+}
+
+#[distributed_lock(once_per = "deployed-cart:{id}", name = "cart", ignore = [_lines], database = db, transaction = _tx)]
+async fn upgraded(db: &PgPool, id: u8, _lines: u8, version: Option<i64>) -> Result<String, Error> {
+    Ok(format!("{version:?}"))
+}
+
+#[tokio::test]
+async fn a_deployed_copy_can_add_the_version_in_a_rollout() {
+    let (_postgres, db) = start().await;
+    let rollout = async {
+        deployed(&db, 1, 2).await?;
+        assert_eq!(upgraded(&db, 1, 0, None).await?, "old");
+        upgraded(&db, 2, 2, None).await?;
+        assert_eq!(deployed(&db, 2, 0).await?, "None");
+        upgraded(&db, 2, 2, Some(5)).await
+    };
+    assert_eq!(lock_error(alone().scope(rollout).await).http_status(), 422);
 }
 
 #[tokio::test]
@@ -112,16 +141,17 @@ async fn a_cart_that_changes_during_the_purchase_is_kept_and_needs_a_new_key() {
     ] {
         let shop = Shop::start().await;
         let mut replica = shop.replica(&[]);
-        let mut gate = shop.close_gate("cart_lines").await;
-        let (outcome, ()) = tokio::join!(buy(&mut replica, "7 first"), async {
+        let mut gate = shop.db.begin().await.unwrap();
+        sqlx::raw_sql(RAISE).execute(&mut *gate).await.unwrap();
+        let (outcome, ()) = tokio::join!(buy(&mut replica, "7 first 0"), async {
             until(&shop.postgres, WAITING, "1").await;
             sqlx::raw_sql(change).execute(&mut *gate).await.unwrap();
             gate.commit().await.unwrap();
         });
         assert_eq!([outcome, shop.postgres.query(CART)], ["Changed", cart]);
 
-        assert_eq!(buy(&mut replica, "7 first").await, "Changed");
-        assert_eq!(buy(&mut replica, "7 second").await, "order 1");
+        assert_eq!(buy(&mut replica, "7 first 0").await, "Changed");
+        assert_eq!(buy(&mut replica, "7 second 1").await, "order 1");
         assert_eq!(shop.postgres.query(SOLD), cart);
     }
 }
@@ -131,7 +161,7 @@ async fn a_sold_out_item_restores_the_cart_and_the_other_stock() {
     let shop = Shop::start().await;
     shop.postgres
         .query("UPDATE items SET stock = 0 WHERE id = 2");
-    assert_eq!(buy(&mut shop.replica(&[]), "7 first").await, "SoldOut(2)");
+    assert_eq!(buy(&mut shop.replica(&[]), "7 first 0").await, "SoldOut(2)");
     let books = [CART, ORDERS, STOCK].map(|sql| shop.postgres.query(sql));
     assert_eq!(books, ["1x2 2x1", "0", "10 0 10"]);
 }
@@ -141,20 +171,20 @@ async fn after_a_kill_and_an_outage_the_retry_buys_the_cart_once() {
     let shop = Shop::start().await;
     let [mut killed, mut other] = [(); 2].map(|()| shop.replica(&[]));
     let gate = shop.close_gate("order_lines").await;
-    killed.write_line("7 first");
+    killed.write_line("7 first 0");
     until(&shop.postgres, WAITING, "1").await;
     killed.kill();
     gate.rollback().await.unwrap();
 
     shop.fleet.servers()[0].pause();
-    other.write_line("7 first");
+    other.write_line("7 first 0");
     let refusal = other.line().await;
     assert!(refusal.starts_with("failed"), "{refusal}");
     assert_eq!(shop.postgres.query(CART), "1x2 2x1");
     shop.fleet.servers()[0].resume();
 
-    let order = buy(&mut other, "7 first").await;
-    assert_eq!(buy(&mut other, "7 first").await, order);
+    let order = buy(&mut other, "7 first 0").await;
+    assert_eq!(buy(&mut other, "7 first 0").await, order);
     let books = [CART, ORDERS, STOCK].map(|sql| shop.postgres.query(sql));
     assert_eq!(books, ["", "1", "8 9 10"]);
 }
