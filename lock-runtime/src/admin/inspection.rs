@@ -26,6 +26,8 @@ pub struct Inspection {
     pub last_run: Option<LastRun>,
     /// The last ten runs, the newest first, if the key belongs to a job that is not inside another one.
     pub runs: Vec<Run>,
+    /// How much longer [`repeat`](crate::LockManager::repeat) delays the job, because its last runs did not finish.
+    pub delay: Option<Duration>,
     /// The stored result, if the key belongs to a function with `remember`.
     pub result: Option<StoredResult>,
     /// The in-doubt marker, if a call passed its point of no return and stored no result. If the lock is held, that
@@ -286,6 +288,7 @@ impl Inspection {
             nodes: nodes.collect(),
             last_run,
             runs: Vec::new(),
+            delay: None,
             result,
             doubt,
             receipt: None,
@@ -494,6 +497,9 @@ impl fmt::Display for Inspection {
         if let Some(last_run) = &self.last_run {
             let next = last_run.next_due_text();
             writeln!(f, "last run: {last_run}, by {}{next}", last_run.owner)?;
+        }
+        if let Some(delay) = self.delay_text() {
+            writeln!(f, "{delay}")?;
         }
         if let Some(result) = &self.result {
             writeln!(f, "stored result: {result}")?;

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::Inspection;
 use super::listing::owner_name;
 use crate::node::{MAX_RUNS, Run, RunOutcome};
+use crate::quorum::Crashes;
 use crate::util::fmt::{HumanDuration, Table, Utc};
 use crate::util::wall_clock::span;
 
@@ -25,6 +26,29 @@ impl Inspection {
             run.age = span(run.started, now);
             self.runs.push(run);
         }
+        if self.runs.iter().all(Run::has_ended) {
+            self.add_delay(now);
+        }
+    }
+
+    fn add_delay(&mut self, now: SystemTime) {
+        // Only a job with `cron` takes a request, and its runs have a tick.
+        let has_tick = self.runs.first().is_some_and(|run| run.tick.is_some());
+        let request_age = self.run_requested.filter(|_| has_tick);
+        let requested_at = request_age.and_then(|age| now.checked_sub(age));
+        let crashes = Crashes::find(&self.runs, self.last_run.as_ref(), requested_at, now);
+        self.delay = crashes.map(|it| it.left);
+
+        if let Some(last_run) = self.last_run.as_mut().filter(|it| it.due_in.is_some()) {
+            last_run.due_in = last_run.due_in.max(self.delay);
+        }
+    }
+
+    pub(super) fn delay_text(&self) -> Option<String> {
+        let left = HumanDuration(self.delay?);
+        Some(format!(
+            "delayed after crashes, so `repeat` may run it again in {left}"
+        ))
     }
 
     /// Describes what has happened since the last success: the failed runs, and one that is running.
@@ -48,6 +72,7 @@ impl Inspection {
             let latest = format!("the latest started {age} ago on {holder}: {}", last.outcome);
             parts.push(format!("{count}, {latest}"));
         }
+        parts.extend(self.delay_text());
         if let Some(run) = running.first() {
             parts.push(format!("running for {}", HumanDuration(run.age)));
         }

@@ -171,6 +171,9 @@ impl Guard {
             match found {
                 Ok(open) => {
                     self.report_start(wait, None);
+                    if let Some(starting) = self.start_job() {
+                        starting.await;
+                    }
                     return Ok(Begun::Open(open));
                 }
                 Err(not_run) => not_run,
@@ -179,6 +182,13 @@ impl Guard {
         self.report_start(wait, Some(&not_run));
         let replayed = self.finish_without_body(not_run, replay).await;
         replayed.map(Begun::Replayed)
+    }
+
+    /// Returns the step that starts a job's run, or `None` if the call is not a job.
+    fn start_job(&self) -> Option<Boxed<'_, ()>> {
+        let lease = self.lease().inner();
+        let start = || Box::pin(jobs::call::started(lease)) as Boxed<'_, ()>;
+        lease.plan.is_job().then(start)
     }
 
     /// Keeps an acquired lease for the body.

@@ -1,17 +1,23 @@
-//! Writes the start and the end of each run to the job's [recent runs](crate::node::Run), for operators.
+//! Writes the start and the end of each run to the job's [recent runs](crate::node::Run).
 
 use std::mem::DropGuard;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::log::{is_inner_job, was_stopped_for_shutdown};
 use crate::lease::LeaseInner;
 use crate::lease::ending::BodyEnd;
-use crate::lease::job_run::{owner, run_time};
+use crate::lease::job_run::{loss, owner, run_time};
 use crate::node::{Run, RunOutcome};
 use crate::telemetry::Loss;
 
-pub(super) fn started(lease: &LeaseInner) {
+/// Under `repeat`, waits up to `node_timeout` for a majority to store the start. Otherwise, a body that aborts at once
+/// would not count as a [crash](super::crashes).
+pub(super) async fn started(lease: &LeaseInner) {
     let schedule = lease.plan.schedule().filter(|_| !is_inner_job(lease));
     let (Some(schedule), Some(owner)) = (schedule, owner(lease)) else {
         return;
@@ -27,7 +33,13 @@ pub(super) fn started(lease: &LeaseInner) {
     });
     // A shutdown waits for the end to be written, because the process exits afterwards.
     lease.context().lifecycle.unreported_runs.enter();
-    write(lease, lease.run.stored.get_or_init(|| run), ());
+    let (until_written, written) = oneshot::channel::<()>();
+    write(lease, lease.run.stored.get_or_init(|| run), until_written);
+
+    if lease.run.awaits_repeat() && lease.held.was_granted() {
+        let wait = pin!(async { timeout(lease.held.quorum.node_timeout, written).await });
+        lease.context().runtime.run(wait).await;
+    }
 }
 
 /// Call this once, after the release.
@@ -46,8 +58,7 @@ pub(crate) fn ended(lease: &LeaseInner) {
 }
 
 fn outcome(lease: &LeaseInner) -> RunOutcome {
-    let loss = lease.chain().find_map(|it| it.held.loss());
-    match (lease.ending.body(), loss) {
+    match (lease.ending.body(), loss(lease)) {
         _ if lease.completed_run().is_some() => RunOutcome::Succeeded,
         (Some(BodyEnd::Panicked), _) => RunOutcome::Panicked,
         (_, Some(Loss::MaxHold)) => RunOutcome::ExceededMaxHold,

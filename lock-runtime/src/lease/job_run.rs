@@ -1,9 +1,11 @@
 //! The progress of a job's run, which its log lines describe.
 
+use std::iter::once;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use super::nesting::stop_reason;
 use super::{LeaseInner, current};
 use crate::node::{LockOwner, Run, RunOutcome, StoredRecord};
 use crate::quorum::Schedule;
@@ -95,10 +97,23 @@ pub(crate) fn run_time(lease: &LeaseInner) -> Duration {
     start.map_or(Duration::ZERO, |(at, _)| lease.context().since(*at))
 }
 
+/// Iterates over the losses of the job's own lock, and of the enclosing locks that stop its body. The loss of a function
+/// with `on_lost = continue` does not explain the failure of a job inside it.
+fn losses(lease: &LeaseInner) -> impl Iterator<Item = Loss> {
+    let enclosing = lease.chain().skip(1);
+    let stopping =
+        enclosing.filter(|it| it.held.loss().is_some() && stop_reason(lease, it).is_some());
+    once(lease).chain(stopping).filter_map(|it| it.held.loss())
+}
+
+/// Returns the innermost loss that has affected the run.
+pub(crate) fn loss(lease: &LeaseInner) -> Option<Loss> {
+    losses(lease).next()
+}
+
 /// Whether an operator's pause has stopped the run, through its own lock or one around it.
 pub(crate) fn was_paused(lease: &LeaseInner) -> bool {
-    let is_paused = |it: &LeaseInner| it.held.loss() == Some(Loss::Paused);
-    lease.completed_run().is_none() && lease.chain().any(is_paused)
+    lease.completed_run().is_none() && losses(lease).any(|loss| loss == Loss::Paused)
 }
 
 /// Returns the owner under which the job holds its lock, or `None` after the release.

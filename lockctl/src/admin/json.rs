@@ -99,6 +99,7 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
             "next_due_passed": run.next_due.map(|due| due <= SystemTime::now()),
         })),
         "runs": lock.runs.iter().map(run).collect::<Value>(),
+        "delay_ms": lock.delay.map(millis),
         "paused_nodes": lock.paused_nodes(),
         "run_requested_ms": lock.run_requested.map(millis),
         "receipt": lock.receipt.map(ReceiptKind::name),

@@ -1,6 +1,7 @@
 //! Jobs with `cron`, `every` and `tick`: each period or tick has one successful run, over all processes.
 
 mod closures;
+mod crashes;
 mod cron;
 mod deploy;
 mod early_stop;

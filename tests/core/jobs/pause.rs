@@ -2,7 +2,7 @@
 
 use super::recent_runs::{assert_outcomes, listable};
 use lock_runtime::admin::{LockStatus, RunOutcome};
-use lock_runtime::{LockError, LockManager};
+use lock_runtime::{LockError, LockManager, OnLost};
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
 use std::assert_matches;
 use std::future::pending;
@@ -336,6 +336,33 @@ async fn a_job_inside_a_leader_and_another_lock_stops_when_any_of_them_is_paused
         assert_eq!(bodies.counts(), (1, 0), "{key}");
         assert_outcomes(&locks, &[RunOutcome::Stopped]).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pause_of_a_function_that_continues_does_not_excuse_a_failing_job() {
+    logs::capture();
+    let locks = LockManager::in_memory();
+    let outer = locks.lock("outer").ttl(TTL).on_lost(OnLost::Continue);
+    let job = locks.lock("job").ttl(TTL).every(HOUR);
+    let (operator, runs) = (locks.clone(), Arc::new(AtomicUsize::new(0)));
+    let counted = runs.clone();
+    tokio::spawn(outer.run(async move |lease| {
+        operator.pause("outer", HOUR).await.unwrap();
+        lease.lost().await;
+        let call = move || {
+            let runs = counted.clone();
+            let call = job
+                .clone()
+                .run(async move |_| Err::<(), _>(runs.fetch_add(1, SeqCst)));
+            async { call.await.map_err(|_| 0_usize)? }
+        };
+        operator.repeat(call).await
+    }));
+
+    sleep(2 * MAX_TTL).await;
+    assert_eq!(runs.load(SeqCst), 1);
+    assert!(logs::captured().contains("job failed"));
+    assert_outcomes(&locks, &[RunOutcome::Failed]).await;
 }
 
 mod stress {

@@ -257,6 +257,24 @@ async fn readers_merge_the_nodes() {
 }
 
 #[tokio::test]
+async fn runs_have_the_order_of_the_nodes_whatever_their_clocks() {
+    let fleet = listable(3);
+    let locks = fleet.patient_manager().await;
+    let line = |id: u8| format!("1 {id:032} {id} - {} 5 failed web", 100 - id);
+    for (server, ids) in fleet
+        .servers()
+        .iter()
+        .zip([&[1, 3][..], &[2, 3, 4], &[1, 2]])
+    {
+        let value: Vec<_> = ids.iter().copied().map(line).collect();
+        server.command::<()>(&["SET", KEY, &value.join("\n"), "EX", "600"]);
+    }
+    let runs = locks.inspect("job").await.unwrap().runs;
+    let ticks: Vec<_> = runs.iter().filter_map(|run| run.tick).collect();
+    assert_eq!(ticks, [4, 3, 2, 1]);
+}
+
+#[tokio::test]
 async fn a_run_that_cannot_be_written_succeeds_without_a_warning() {
     let faults: [fn(&RedisServer); 4] = [
         |server| server.command(&["SET", KEY, "2 a later version", "EX", "600"]),

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::error::LockError;
+use crate::jobs::crashes::CrashDelay;
 use crate::jobs::log;
 use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current, job_run};
@@ -61,6 +62,8 @@ pub(crate) struct JobReport {
     pub(crate) at: Instant,
     /// On success, the lease, which later shows whether the run succeeded, and the previous run's last-run record.
     pub(crate) acquired: Result<(Arc<LeaseInner>, Option<StoredRecord>), NotAcquired>,
+    /// Set if the call has given its lock back, because the job's last runs did not finish.
+    pub(crate) crash_delay: Option<CrashDelay>,
     _run: Option<AwaitedRun>,
 }
 
@@ -119,6 +122,7 @@ impl InvalidKeys {
 /// Collects the job reports during one call of a `repeat` closure.
 pub(crate) struct Reports {
     pauses: HashMap<JobId, Pause>,
+    crash_delays: HashMap<JobId, CrashDelay>,
     by_job: Mutex<HashMap<JobId, JobReport>>,
     invalid: OnceLock<LockError>,
     invalid_keys: InvalidKeys,
@@ -133,11 +137,13 @@ impl Reports {
     pub(crate) async fn collect<T>(
         manager: &ManagerInner,
         pauses: HashMap<JobId, Pause>,
+        crash_delays: HashMap<JobId, CrashDelay>,
         invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
     ) -> Result<(T, HashMap<JobId, JobReport>), LockError> {
         let reports = Arc::new(Self {
             pauses,
+            crash_delays,
             by_job: Mutex::default(),
             invalid: OnceLock::new(),
             invalid_keys,
@@ -214,6 +220,11 @@ impl Reports {
         (pause.forces_skip || now < until).then(|| until.saturating_duration_since(now))
     }
 
+    /// Returns the last delay that `repeat` has found for the job, which may be over.
+    pub(in crate::jobs) fn crash_delay(&self, plan: &Plan) -> Option<&CrashDelay> {
+        self.crash_delays.get(&id(plan))
+    }
+
     fn is_retry(&self, plan: &Plan, now: Instant) -> bool {
         self.pauses.get(&id(plan)).is_some_and(|pause| {
             plan.schedule() == Some(pause.schedule)
@@ -226,6 +237,7 @@ impl Reports {
         manager: &Arc<ManagerInner>,
         plan: &Plan,
         acquired: &Result<Lease, NotAcquired>,
+        crash_delay: Option<CrashDelay>,
     ) {
         let at = manager.context.now();
         let awaited = |lease| AwaitedRun::new(lease, self.is_retry(plan, at));
@@ -237,6 +249,7 @@ impl Reports {
                 Ok(lease) => Ok((lease.shared(), job_run::last_run(lease.inner()))),
                 Err(error) => Err(error.clone()),
             },
+            crash_delay,
             _run: acquired.as_ref().ok().map(awaited),
         };
         let mut by_job = self.by_job.locked();

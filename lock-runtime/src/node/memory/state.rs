@@ -94,8 +94,11 @@ impl State {
             .locks
             .get(key)
             .map_or_default(|it| Run::read_all(&it.0));
-        runs.retain(|it| it.owner != run.owner);
-        runs.push(run.clone());
+        match runs.iter_mut().find(|it| it.owner == run.owner) {
+            Some(known) if run.has_ended() => known.clone_from(run),
+            Some(_) => {}
+            None => runs.push(run.clone()),
+        }
         let kept = runs.iter().skip(runs.len().saturating_sub(MAX_RUNS));
         let text = kept.map(Run::line).collect::<Vec<_>>().join("\n");
         self.locks.set(key, LockOwner(text.as_bytes().into()), ttl)

@@ -1,4 +1,5 @@
-//! A job's recent runs, which are stored format 11. They are only for people, so no decision depends on them.
+//! A job's recent runs, which are stored format 11. They are for operators, and for the delay after
+//! [crashes](crate::quorum::Crashes), which is the only decision that depends on them.
 //!
 //! The value has one line for each run, with the oldest first:
 //!
@@ -110,6 +111,31 @@ impl Run {
     pub(crate) fn read_all(value: &[u8]) -> Vec<Self> {
         let text = str::from_utf8(value).unwrap_or_default();
         text.lines().filter_map(Self::read).take(MAX_RUNS).collect()
+    }
+
+    /// Merges the runs of several nodes, each with the oldest first. Returns the last ten, with the newest first.
+    ///
+    /// They keep the order in which the nodes stored them. Their start times, which come from different clocks, decide
+    /// only where the nodes disagree or have no run in common.
+    pub(crate) fn merge(mut nodes: Vec<Vec<Self>>) -> Vec<Self> {
+        let mut merged = Vec::new();
+        while merged.len() < MAX_RUNS {
+            let has_successor = |run: &Self| {
+                let mut older = nodes.iter().flat_map(|runs| runs.iter().rev().skip(1));
+                older.any(|it| it.owner == run.owner)
+            };
+            let last_runs = nodes.iter().filter_map(|runs| runs.last());
+            let newest = last_runs.max_by_key(|run| (!has_successor(run), run.started));
+            let Some(owner) = newest.map(|run| run.owner.clone()) else {
+                break;
+            };
+
+            let copies = nodes
+                .iter_mut()
+                .flat_map(|runs| runs.extract_if(.., |it| it.owner == owner));
+            merged.extend(copies.max_by_key(Self::has_ended));
+        }
+        merged
     }
 
     fn read(line: &str) -> Option<Self> {

@@ -1,6 +1,7 @@
 //! The state that the nodes store besides locks, such as last-run records, results and in-doubt markers. Each kind has
 //! its own rules for agreement. [`lookup`] connects them to the rounds of Redlock.
 
+pub(super) mod crashes;
 mod job_round;
 pub(super) mod late_records;
 mod lookup;

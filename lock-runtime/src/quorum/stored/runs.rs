@@ -1,7 +1,7 @@
 //! Writes and reads the recent runs of a job. Both are best effort: a write is not retried, and a read merges what the nodes
 //! that respond have.
 
-use std::cmp::Reverse;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::key::LockKey;
-use crate::node::{MAX_RUNS, Node, Run, runs_key};
+use crate::node::{Holder, Node, Run, runs_key};
 use crate::quorum::Quorum;
 
 /// How many writes are sent at a time. It is small, because renewals queue on the same connections.
@@ -19,7 +19,7 @@ pub(in crate::quorum) const MAX_CONCURRENT_WRITES: usize = 64;
 pub(in crate::quorum) const MAX_QUEUED_WRITES: usize = 16_384;
 
 impl Quorum {
-    /// Sends a run to all nodes in the background, and drops `until_written` once a majority has responded, so
+    /// Sends a run to all nodes in the background, and drops `until_written` once a majority has stored it, so
     /// that a silent node delays neither the later writes nor a shutdown.
     pub(crate) fn add_run(
         self: &Arc<Self>,
@@ -35,7 +35,8 @@ impl Quorum {
         self.context.runtime.spawn(async move {
             if let Ok(_queued) = quorum.queued_runs.try_acquire() {
                 let sending = quorum.sent_runs.acquire().await;
-                writes.by_ref().take(quorum.majority()).count().await;
+                let stored = writes.by_ref().filter(|write| ready(write.is_ok()));
+                stored.take(quorum.majority()).count().await;
                 drop((sending, until_written));
                 writes.count().await;
             }
@@ -53,19 +54,30 @@ impl Quorum {
             node.holder(Arc::clone(&key), deadline)
         });
 
-        let mut runs: Vec<Run> = Vec::new();
-        for value in values.await.into_iter().flatten().flatten() {
-            for run in Run::read_all(value.owner.as_bytes()).into_iter().rev() {
-                match runs.iter_mut().find(|it| it.owner == run.owner) {
-                    Some(known) if run.has_ended() => *known = run,
-                    Some(_) => {}
-                    None => runs.push(run),
-                }
-            }
-        }
-        // The sort is stable, so runs that started in the same millisecond keep the order of the first node.
-        runs.sort_by_key(|run| Reverse(run.started));
-        runs.truncate(MAX_RUNS);
-        runs
+        merge(values.await.into_iter().flatten())
     }
+
+    /// Returns the job's recent runs as soon as a majority has responded, or `None` if none does within `node_timeout`.
+    pub(crate) async fn runs_of_majority(&self, key: &LockKey) -> Option<Vec<Run>> {
+        let key = Arc::from(runs_key(&key.prefixed(&self.context.prefix)));
+        let read = async {
+            let deadline = self.deadline();
+            let read =
+                |node: Arc<dyn Node>| deadline.limit(node.holder(Arc::clone(&key), deadline));
+            let reads: FuturesUnordered<_> = self.nodes.iter().cloned().map(read).collect();
+            let values = reads.filter_map(|value| ready(value.ok()));
+            values.take(self.majority()).collect::<Vec<_>>().await
+        };
+        let values = self.context.runtime.run(pin!(read)).await?;
+        (values.len() == self.majority()).then(|| merge(values))
+    }
+}
+
+fn merge(values: impl IntoIterator<Item = Option<Holder>>) -> Vec<Run> {
+    let values = values.into_iter().flatten();
+    Run::merge(
+        values
+            .map(|it| Run::read_all(it.owner.as_bytes()))
+            .collect(),
+    )
 }

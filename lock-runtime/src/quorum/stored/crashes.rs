@@ -1,0 +1,62 @@
+//! The rule that delays a job whose runs keep ending with their process, so that it cannot kill every replica.
+
+use std::time::{Duration, SystemTime};
+
+use crate::error::LastRun;
+use crate::node::{Run, RunOutcome};
+use crate::util::wall_clock::span;
+
+/// How many crashes in a row are taken over at once.
+const FREE_CRASHES: usize = 2;
+
+/// The time from the start of each further crashed run until the next run. The last one repeats.
+const DELAYS: [Duration; 3] = [
+    Duration::from_mins(1),
+    Duration::from_mins(4),
+    Duration::from_mins(16),
+];
+
+/// The runs in a row that did not finish, if they delay their job.
+pub(crate) struct Crashes<'a> {
+    pub(crate) count: usize,
+    pub(crate) latest: &'a Run,
+    /// The rest of the delay. It is at most one of [`DELAYS`], even if the clock of the latest run was ahead.
+    pub(crate) left: Duration,
+}
+
+impl<'a> Crashes<'a> {
+    /// Finds them in `runs`, which have the newest first, and none of which is still running. A request for a run at
+    /// `requested_at` lifts the delay until the next run starts.
+    pub(crate) fn find(
+        runs: &'a [Run],
+        success: Option<&LastRun>,
+        requested_at: Option<SystemTime>,
+        now: SystemTime,
+    ) -> Option<Self> {
+        let is_unfinished =
+            |run: &&Run| matches!(run.outcome, RunOutcome::Running | RunOutcome::DidNotFinish);
+        let since = since_success(runs, success, now);
+        let count = since.iter().take_while(is_unfinished).count();
+        let step = count.checked_sub(FREE_CRASHES + 1)?.min(DELAYS.len() - 1);
+
+        let latest = since.first()?;
+        let left = DELAYS[step].saturating_sub(span(latest.started, now));
+        let is_requested = requested_at.is_some_and(|it| latest.started < it);
+        (!left.is_zero() && !is_requested).then_some(Self {
+            count,
+            latest,
+            left,
+        })
+    }
+}
+
+/// Returns the runs that began after the last success. Clocks are compared only if that run is not among them.
+fn since_success<'a>(runs: &'a [Run], success: Option<&LastRun>, now: SystemTime) -> &'a [Run] {
+    let Some(success) = success else {
+        return runs;
+    };
+    let own = runs.iter().position(|run| run.owner == success.owner);
+    let is_earlier = |run: &Run| span(run.started, now) > success.age;
+    let end = own.or_else(|| runs.iter().position(is_earlier));
+    &runs[..end.unwrap_or(runs.len())]
+}
