@@ -57,7 +57,7 @@ impl LockRequest {
     /// The last-run record is kept for eight days after the run, and for a week after each call that finds the job
     /// done. If the tick is a timestamp, a nested job's record is kept at least as long as the enclosing job's, and a
     /// transaction's idempotency record is kept for 400 days. **If your scheduler can pass a tick again after more than eight
-    /// days, add a transaction**, or use the attribute with a literal key, which keeps a timestamp for 400 days.
+    /// days, use a timestamp and a transaction.** The attribute with a literal key also keeps a timestamp for 400 days.
     pub fn tick(self, tick: impl Into<Tick>) -> LockRequest<Once> {
         self.once(Schedule::Tick(tick.into()))
     }
