@@ -160,28 +160,29 @@ impl Guard {
         }
         self.span = CallSpan::open(self.request.options.name, &self.request.options.keys);
         let mut wait = Wait::default();
-        // The block and the moves keep the future of a waiting call small.
-        let not_run = {
-            let (span, call) = (&self.span, &self.request);
-            let lease = span.around(pin!(check_and_acquire(call, &mut wait))).await;
-            let found = match self.hold(lease) {
-                Ok(()) => self.find(outcome, &mut wait).await,
-                Err(not_run) => Err(not_run),
-            };
-            match found {
-                Ok(open) => {
-                    self.report_start(wait, None);
-                    if let Some(starting) = self.start_job() {
-                        starting.await;
-                    }
-                    return Ok(Begun::Open(open));
+        // The blocks and the moves keep the future of a waiting call small.
+        let open = 'found: {
+            let not_run = {
+                let (span, call) = (&self.span, &self.request);
+                let lease = span.around(pin!(check_and_acquire(call, &mut wait))).await;
+                let found = match self.hold(lease) {
+                    Ok(()) => self.find(outcome, &mut wait).await,
+                    Err(not_run) => Err(not_run),
+                };
+                match found {
+                    Ok(open) => break 'found open,
+                    Err(not_run) => not_run,
                 }
-                Err(not_run) => not_run,
-            }
+            };
+            self.report_start(wait, Some(&not_run));
+            let replayed = self.finish_without_body(not_run, replay).await;
+            return replayed.map(Begun::Replayed);
         };
-        self.report_start(wait, Some(&not_run));
-        let replayed = self.finish_without_body(not_run, replay).await;
-        replayed.map(Begun::Replayed)
+        self.report_start(wait, None);
+        if let Some(starting) = self.start_job() {
+            starting.await;
+        }
+        Ok(Begun::Open(open))
     }
 
     /// Returns the step that starts a job's run, or `None` if the call is not a job.
