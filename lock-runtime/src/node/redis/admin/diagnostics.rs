@@ -81,7 +81,9 @@ pub(in crate::node::redis) async fn diagnose(
 
 /// The hashes of `acquire_job.lua` and `acquire_result.lua` in this version and in the last release, which may share a
 /// server with it.
-const JOB_SCRIPTS: [&str; 2] = [
+const JOB_SCRIPTS: [&str; 4] = [
+    "81761bd392c0bbf92971b61118f55a6bcc55e90e",
+    "9b84eb9d35efab59a0f464a335823f89ca1a39a7",
     "e31c109ee140b1d58713b257e998c5eca0dba6d2",
     "8850bd213858a7160188aa5aa6ac07e00e943760",
 ];
