@@ -80,9 +80,12 @@ impl Site {
     }
 }
 
-fn logged(text: &str) -> Vec<String> {
+/// Other tests can log in this process, so only the lines of the job with this `name` count.
+fn logged(name: &str, text: &str) -> Vec<String> {
     let log = logs::captured();
-    let lines = log.lines().filter(|line| line.contains(text));
+    let lines = log
+        .lines()
+        .filter(|line| line.contains(name) && line.contains(text));
     lines.map(str::to_owned).collect()
 }
 
@@ -104,7 +107,7 @@ async fn the_delay_begins_with_the_third_crash_and_grows_twice() {
 
 #[tokio::test(start_paused = true)]
 async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() {
-    logs::capture();
+    logs::capture_shared();
     let site = Site::new();
     site.crash(4);
     sleep(MINUTE).await;
@@ -113,7 +116,7 @@ async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() 
     let (delayed, frequent) = (site.daily(), site.locks.lock("other").every(SECOND));
     let Site { began, starts, .. } = site;
     tokio::spawn(site.locks.repeat(move || {
-        let (delayed, frequent) = (delayed.clone().name("billing"), frequent.clone());
+        let (delayed, frequent) = (delayed.clone().name("listed-job"), frequent.clone());
         async move {
             let body = async |_| starts.lock().unwrap().push(began.elapsed().as_secs());
             drop(delayed.run(body).await);
@@ -125,10 +128,10 @@ async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() 
     assert!(row.contains("`repeat` may run it again in 2m"), "{row}");
 
     assert_eq!(site.starts_after(HOUR).await, [240]);
-    let [line] = &logged("ERROR")[..] else {
+    let [line] = &logged("listed-job", "ERROR")[..] else {
         panic!("{}", logs::captured())
     };
-    for part in ["job is delayed", "billing", "runs=4", "delay=3m"] {
+    for part in ["job is delayed", "runs=4", "delay=3m"] {
         assert!(line.contains(part), "{line}");
     }
     assert!(!site.row().await.contains("delayed"));
@@ -228,20 +231,20 @@ async fn a_request_lifts_one_delay_of_a_cron_job() {
 
 #[tokio::test(start_paused = true)]
 async fn each_due_time_whose_window_closes_meanwhile_is_logged() {
-    logs::capture();
+    logs::capture_shared();
     let site = Site::new();
     site.crash(5);
-    site.repeat(site.cron("@daily").catch_up(5 * MINUTE));
+    site.repeat(site.cron("@daily").catch_up(5 * MINUTE).name("missed-job"));
     assert_eq!(site.starts_after(6 * MINUTE).await, [0; 0]);
-    assert_eq!(logged("job missed a due time").len(), 1);
+    assert_eq!(logged("missed-job", "job missed a due time").len(), 1);
     assert_eq!(site.starts_after(DAY).await, [DAY.as_secs()]);
     site.locks.shutdown(SECOND).await;
 
     let site = Site::new();
     site.crash(5);
-    site.repeat(site.cron("*/5 * * * *"));
+    site.repeat(site.cron("*/5 * * * *").name("missed-job"));
     assert_eq!(site.starts_after(15 * MINUTE + SECOND).await, [0; 0]);
-    assert_eq!(logged("job missed a due time").len(), 1 + 3);
+    assert_eq!(logged("missed-job", "job missed a due time").len(), 1 + 3);
     assert_eq!(site.starts_after(2 * MINUTE).await, [960]);
 }
 
