@@ -2,7 +2,6 @@
 
 mod advice;
 mod attribute;
-mod bad_input;
 mod braces;
 mod carts;
 mod cut_off;
@@ -13,5 +12,7 @@ mod handlers;
 mod http_responses;
 mod logger;
 mod nesting;
+mod node_lists;
 mod not_configured;
 mod stderr;
+mod unusual_keys;
