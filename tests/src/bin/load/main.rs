@@ -18,7 +18,7 @@
 //! sale is a transaction, and no item may be missing after a crash.
 //!
 //! No service process is paused here. With only a lock, it could write to the database after its lock has expired.
-//! See `tests/core/lease/pause.rs`.
+//! See `tests/core/lease/frozen.rs`.
 //!
 //! With `--without-locks`, the services do not share their locks, and the run is expected to fail.
 

@@ -1,6 +1,6 @@
-//! A process that is paused for longer than its lease does nothing more after it continues.
+//! A process that is frozen for longer than its lease does nothing more after it continues.
 //!
-//! A statement that it sent before the pause may arrive late. A database that checks fencing tokens then rejects it.
+//! A statement that it sent before it froze may arrive late. A database that checks fencing tokens then rejects it.
 
 use lock_tests::processes::{Peer, python};
 use lock_tests::recorder::Act;
@@ -49,7 +49,7 @@ fn steps_of(record: &Recorder, owner: &str) -> Vec<String> {
         .collect()
 }
 
-async fn a_paused_holder_does_nothing_more(nodes: usize) {
+async fn a_frozen_holder_does_nothing_more(nodes: usize) {
     let fleet = Fleet::start(nodes);
     fleet.bootstrap().await;
     // The lock is acquired by `#[distributed_lock]`, or by `LockRequest::run`.
@@ -101,11 +101,11 @@ async fn a_paused_holder_does_nothing_more(nodes: usize) {
 }
 
 #[tokio::test]
-async fn a_paused_holder_does_nothing_more_on_one_node() {
-    a_paused_holder_does_nothing_more(1).await;
+async fn a_frozen_holder_does_nothing_more_on_one_node() {
+    a_frozen_holder_does_nothing_more(1).await;
 }
 
 #[tokio::test]
-async fn a_paused_holder_does_nothing_more_on_five_nodes() {
-    a_paused_holder_does_nothing_more(5).await;
+async fn a_frozen_holder_does_nothing_more_on_five_nodes() {
+    a_frozen_holder_does_nothing_more(5).await;
 }
