@@ -72,6 +72,7 @@ mod tests {
             (None, Some(2), 60, (2, 2)),
             (None, None, 3, (3, 30)),
             (Some(45), None, 60, (45, 45)),
+            (Some(90), None, 60, (60, 90)),
             (Some(8), Some(600), 60, (8, 600)),
         ] {
             let options = LockOptions {

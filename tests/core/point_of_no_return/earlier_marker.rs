@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 enum Body {
     LosesTheResponse,
     ReturnsEarly,
+    FailsAtThePoint,
     LooksUpTheCharge,
 }
 
@@ -17,7 +18,11 @@ async fn charge(id: u8, body: Body) -> anyhow::Result<String> {
     if matches!(body, Body::ReturnsEarly) {
         return Ok("not charged".into());
     }
+    if matches!(body, Body::FailsAtThePoint) {
+        lease.nothing_happened().await?;
+    }
     match (lease.point_of_no_return().await, body) {
+        (Err(LockError::InvalidCall { .. }), Body::FailsAtThePoint) => Ok("not charged".into()),
         (Err(LockError::InDoubt { .. }), Body::LooksUpTheCharge) => Ok("charged".into()),
         (passed, _) => anyhow::bail!("no response after {passed:?}"),
     }
@@ -30,8 +35,8 @@ async fn an_early_return_keeps_the_marker_and_a_lookup_replaces_it() {
         let call = |id, body| locks.scope(charge(id, body));
         call(1, Body::LosesTheResponse).await.unwrap_err();
 
-        for _ in 0..2 {
-            let error = call(1, Body::ReturnsEarly).await.unwrap_err().downcast();
+        for body in [Body::ReturnsEarly, Body::FailsAtThePoint].repeat(2) {
+            let error = call(1, body).await.unwrap_err().downcast();
             assert_matches!(error, Ok(LockError::InDoubt { .. }));
         }
         let builder = locks.lock("earlier:1").wait(DEADLINE).remember(DEADLINE);

@@ -288,3 +288,15 @@ async fn background_work_follows_the_users_clock_without_calling_it() {
     let token = Duration::from_micros(lease.fence().expect("it is fenced"));
     assert!(token.abs_diff(start) < Duration::from_hours(1), "{token:?}");
 }
+
+#[tokio::test]
+async fn a_function_whose_result_is_in_the_database_gets_its_token() {
+    #[lock_runtime::distributed_lock(idempotency_key = "fenced:{id}", remember = "1h", request = (), ttl = "30s", database = db, fenced = true, lease = lease)]
+    async fn token(db: sqlx::SqlitePool, id: u8) -> Result<Option<u64>, lock_runtime::LockError> {
+        Ok(lease.fence())
+    }
+
+    let call = token(crate::transactions::sqlite().await, 1);
+    let token = crate::transactions::alone().scope(call).await.unwrap();
+    assert!(token > Some(0));
+}

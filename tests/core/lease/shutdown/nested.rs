@@ -28,6 +28,18 @@ async fn a_running_function_takes_a_lock_after_the_shutdown_began() {
     assert_eq!((report.stopped, report.left), (0, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_function_of_another_manager_gets_no_lock_after_the_shutdown_began() {
+    let (locks, others) = (LockManager::in_memory(), LockManager::in_memory());
+    let _running = request(&locks, "order:1").acquire().await.unwrap();
+    let mut shutdown = pin!(locks.shutdown(HOUR));
+    assert!(poll!(&mut shutdown).is_pending());
+
+    let account = request(&locks, "account:1");
+    let nested = request(&others, "order:2").run(|_| account.acquire());
+    assert!(is_shutting_down(&nested.await.unwrap()));
+}
+
 /// The first function waits for another process. The others wait in the queue behind it.
 #[tokio::test]
 async fn running_functions_keep_waiting_for_a_lock() {

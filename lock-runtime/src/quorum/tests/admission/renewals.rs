@@ -27,6 +27,18 @@ async fn a_late_renewal_is_sent_once_and_is_valid_from_its_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn late_votes_that_show_a_pause_end_the_lease() {
+    let world = World::new().await;
+    let leases = world.hold(1, millis(3000)).await;
+    world.change(3, |state| {
+        state.distance = millis(800);
+        state.has_pause = true;
+    });
+    sleep(millis(1900)).await;
+    assert!(leases[0].is_lost());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_response_after_the_deadline_neither_delays_nor_undoes_the_loss() {
     let world = World::new().await;
     let leases = world.hold(1, millis(3000)).await;

@@ -9,7 +9,11 @@ const BODY: Duration = millis(100);
 impl World {
     /// Starts calls with `remember`, and returns while their bodies run. Each yields the time that it took after its body.
     async fn pay(&self, calls: usize, ttl: Duration) -> JoinSet<Duration> {
-        let end = Instant::now() + BODY;
+        self.pay_for(BODY, calls, ttl).await
+    }
+
+    async fn pay_for(&self, body: Duration, calls: usize, ttl: Duration) -> JoinSet<Duration> {
+        let end = Instant::now() + body;
         let calls = (0..calls).map(|number| {
             let request = self
                 .locks
@@ -23,14 +27,18 @@ impl World {
             })
         });
         let calls = calls.collect();
-        sleep(BODY / 2).await;
+        sleep_until(end - BODY / 2).await;
         calls
     }
 
     /// Loses the results of 500 calls with their connections, after they have timed out and reduced the window.
-    async fn with_dropped_results(ttl: Duration, distance: Duration) -> (Self, JoinSet<Duration>) {
+    async fn with_dropped_results(
+        body: Duration,
+        ttl: Duration,
+        distance: Duration,
+    ) -> (Self, JoinSet<Duration>) {
         let world = Self::new().await;
-        let calls = world.pay(500, ttl).await;
+        let calls = world.pay_for(body, 500, ttl).await;
         world.change(3, |state| state.distance = TTL);
         sleep(BODY + NODE_TIMEOUT).await;
         world.change(3, |state| {
@@ -139,7 +147,7 @@ async fn the_wait_for_a_frozen_node_ends_when_another_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_results_are_stored_before_their_locks_expire() {
-    let (world, calls) = World::with_dropped_results(millis(8000), millis(1)).await;
+    let (world, calls) = World::with_dropped_results(BODY, millis(8000), millis(1)).await;
     world.change(3, |state| state.cost = millis(2));
     sleep(millis(7000)).await;
     assert_eq!(world.keys_with_result(), 500);
@@ -149,7 +157,7 @@ async fn dropped_results_are_stored_before_their_locks_expire() {
 
 #[tokio::test(start_paused = true)]
 async fn limited_retries_are_sent_once_when_a_third_of_the_ttl_is_left() {
-    let (world, _calls) = World::with_dropped_results(millis(9000), millis(300)).await;
+    let (world, _calls) = World::with_dropped_results(BODY, millis(9000), millis(300)).await;
     sleep(millis(5500)).await;
     assert!(world.keys_with_result() < 50);
     sleep(millis(1000)).await;
@@ -164,9 +172,20 @@ async fn limited_retries_are_sent_once_when_a_third_of_the_ttl_is_left() {
     );
 }
 
+/// The body has outlasted its TTL, and ends halfway between two renewals.
+#[tokio::test(start_paused = true)]
+async fn retries_are_timed_from_the_last_renewal() {
+    let (world, _calls) =
+        World::with_dropped_results(millis(13_500), millis(9000), millis(300)).await;
+    sleep(millis(2000)).await;
+    assert!((1..50).contains(&world.keys_with_result()));
+    sleep(millis(4000)).await;
+    assert_eq!(world.keys_with_result(), 500);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_sends_the_limited_retries() {
-    let (world, _calls) = World::with_dropped_results(TTL, millis(300)).await;
+    let (world, _calls) = World::with_dropped_results(BODY, TTL, millis(300)).await;
     sleep(millis(2000)).await;
     assert!(world.keys_with_result() < 50);
     world.locks.shutdown(Duration::ZERO).await;

@@ -12,6 +12,7 @@ use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
     NodeError, Pending, ReplyTo, ShardId, VotingState, WaiterId, Watched,
 };
+use crate::token::{LockOwner, PAUSE};
 
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -41,6 +42,8 @@ pub(super) struct State {
     pub(super) requests: Vec<Arc<NodeCommand>>,
     /// Whether requests fail without reaching the server.
     pub(super) is_down: bool,
+    /// Whether an operator has paused every lock.
+    pub(super) has_pause: bool,
     /// How many of the next results and in-doubt markers are rejected.
     pub(super) rejections: usize,
     /// The deadlines of the requests that have timed out, and still await their response.
@@ -56,6 +59,7 @@ impl Server {
                 free_at: Instant::now(),
                 requests: Vec::new(),
                 is_down: false,
+                has_pause: false,
                 rejections: 0,
                 overdue: VecDeque::new(),
             }),
@@ -98,6 +102,7 @@ impl Node for Server {
                 Answer::NotOurs
             }
             Action::Release { .. } => Answer::Released { others_wait: false },
+            _ if state.has_pause => Answer::Held(LockOwner(PAUSE.into())),
             _ => Answer::granted(0),
         };
         drop(state);
