@@ -44,7 +44,7 @@ pub(super) struct TlsFiles {
 
 const NOT_A_URL: &str = "not a node URL, such as redis://host:6379, redis+unix:///path, \
                          redis+sentinel://host:26379,host:26379/group or \
-                         redis+cluster://host:6379,host:6379";
+                         redis+cluster://host:6379,host:6379; for a service without Redis, write `none`";
 
 const MALFORMED: &str = "malformed URL: write redis://[[user]:password@]host[:port][/database], and in a password %2F %3F %23 \
                           %25 %2C for / ? # % ,";

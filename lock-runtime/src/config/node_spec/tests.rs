@@ -96,7 +96,8 @@ fn a_node_that_cannot_be_used_is_named_by_place_and_address() {
     assert_eq!(
         error.to_string(),
         "node 2 (`http://…`): not a node URL, such as redis://host:6379, redis+unix:///path, \
-         redis+sentinel://host:26379,host:26379/group or redis+cluster://host:6379,host:6379"
+         redis+sentinel://host:26379,host:26379/group or redis+cluster://host:6379,host:6379; \
+         for a service without Redis, write `none`"
     );
     assert_eq!(build(&[]).expect_err("none"), ConfigError::NoNodes);
 }
