@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::admin::{self, Change, Format};
+use crate::admin::{self, Format};
 use crate::exit::{Exit, print};
+use crate::key::warn_of_invisible_characters;
 #[cfg(unix)]
 use crate::run;
 use crate::settings::{Settings, block_on};
@@ -77,6 +78,9 @@ enum Command {
         /// How long the pause lasts: at least the longest TTL, and at most 30d
         #[arg(long = "for", value_name = "TIME", value_parser = crate::settings::duration)]
         time: Duration,
+        /// Accept a key that is neither held, paused nor a known job
+        #[arg(long)]
+        force: bool,
     },
     /// End a pause. The lock is free within the longest TTL
     #[command(mut_arg("yes", |yes| yes.hide(true)))]
@@ -88,6 +92,9 @@ enum Command {
         /// Ask a service replica to run a failed or missed cron job within a minute, without clearing anything
         #[arg(long)]
         now: bool,
+        /// Accept a key that is neither held, paused nor a known job
+        #[arg(long, requires = "now")]
+        force: bool,
     },
     /// Clear a `remember` result or an in-doubt marker, so that the next call runs again, even if it is a payment
     ClearResult(admin::Target),
@@ -124,7 +131,7 @@ fn execute() -> Result<(), Exit> {
             "a database URL is not a key; set LOCK_DATABASE",
         ));
     }
-    let change = |change, target| block_on(admin::change(&settings, change, target));
+    warn_of_invisible_characters(key.unwrap_or_default());
     match command {
         #[cfg(unix)]
         Command::Run(_) if settings.database.is_some() => Err(Exit::new(
@@ -145,20 +152,21 @@ fn execute() -> Result<(), Exit> {
         )),
         Command::Inspect { key, format } => block_on(admin::inspect(&settings, &key, format)),
         Command::Release { target, permit } => {
-            let release = Change::Release {
-                permit: permit.map(usize::from),
-            };
-            change(release, target)
+            block_on(admin::release(&settings, &target, permit.map(usize::from)))
         }
-        Command::Pause { target, time } => change(Change::Pause(time), target),
-        // This harms nothing, so it needs no --yes.
-        Command::Resume(mut target) => {
-            target.yes = true;
-            change(Change::Resume, target)
-        }
-        Command::Rerun { target, now: true } => change(Change::RunNow, target),
-        Command::Rerun { target, .. } => change(Change::Rerun, target),
-        Command::ClearResult(target) => change(Change::ClearResult, target),
+        Command::Pause {
+            target,
+            time,
+            force,
+        } => block_on(admin::pause(&settings, &target, time, force)),
+        Command::Resume(target) => block_on(admin::resume(&settings, &target)),
+        Command::Rerun {
+            target,
+            now: true,
+            force,
+        } => block_on(admin::run_now(&settings, &target, force)),
+        Command::Rerun { target, .. } => block_on(admin::rerun(&settings, &target)),
+        Command::ClearResult(target) => block_on(admin::clear_result(&settings, &target)),
         Command::Check(format) => block_on(admin::check(&settings, format)),
         Command::Completions { shell } => {
             let mut script = Vec::new();

@@ -28,6 +28,15 @@ async fn job(locks: &LockManager, name: &str, tick: u32) -> Result<(), Error> {
     Ok(())
 }
 
+#[distributed_lock(key = "outer:{name}", name = "outer", ttl = "30s", wait = "10s", max_hold = "30d", tick = tick, on_busy = error, manager = locks, crate = runtime)]
+async fn time_inner_job(locks: &LockManager, name: &str, tick: u32) -> Result<Duration, Error> {
+    // The outer job's writes in the background are over after this call.
+    plain(locks, name).await?;
+    let start = Instant::now();
+    job(locks, name, tick).await?;
+    Ok(start.elapsed())
+}
+
 #[distributed_lock(key = "pay:{key}", name = "pay", ttl = "30s", wait = "10s", remember = "24h", request = (), manager = locks, database = db, transaction = tx,
     crate = runtime)]
 async fn pay(locks: LockManager, db: PgPool, key: String, id: u32) -> Result<i64, Error> {
@@ -115,6 +124,7 @@ impl Version {
             Call::Plain => plain(&locks, self.name).await?,
             Call::Handler => handler(State(locks), Path(self.name.into())).await?,
             Call::Job => job(&locks, self.name, id).await?,
+            Call::InnerJob => return time_inner_job(&locks, self.name, id).await,
             Call::Transaction => assert_eq!(pay(locks, db, key, id).await?, i64::from(id)),
             Call::Payment => assert_eq!(debit(locks, db, self.name, key, id).await?, i64::from(id)),
             Call::Replay => {

@@ -62,6 +62,7 @@ enum Call {
     Plain,
     Handler,
     Job,
+    InnerJob,
     Transaction,
     Payment,
     Replay,
@@ -145,6 +146,7 @@ async fn measure() -> Result<(), Error> {
     versions.print_row("plain", Call::Plain).await?;
     versions.print_row("axum handler", Call::Handler).await?;
     versions.print_row("job with `tick`", Call::Job).await?;
+    versions.print_row("inner job", Call::InnerJob).await?;
     for fsync in ["on", "off"] {
         postgres.query(&format!("ALTER SYSTEM SET fsync = {fsync}"));
         postgres.query("SELECT pg_reload_conf()");

@@ -28,17 +28,18 @@ pub(crate) const TAKEOVER_TIME: Duration = Duration::from_millis(300);
 impl Acquirer {
     /// Waits until the future completes or a shutdown starts. The future may use tokio timers. This method always
     /// yields, because it is called in loops.
-    pub(crate) async fn pause(&self, until: impl Future<Output = ()>) -> Result<(), LockError> {
+    pub(crate) async fn idle(&self, until: impl Future<Output = ()>) -> Result<(), LockError> {
         yield_now().await;
         let shutdown = pin!(self.context.lifecycle.wait_until_closed(Origin::New));
         let until = pin!(until);
         let first = pin!(select(shutdown, until));
-        let paused = self.context.runtime.run(first).await;
+        let ended = self.context.runtime.run(first).await;
         let no_timer = || LockError::no_manager("the runtime of the lock manager has no timer");
-        paused.map(drop).ok_or_else(no_timer)
+        ended.map(drop).ok_or_else(no_timer)
     }
 
-    /// Waits until a busy lock may have become free, by watching one node without requesting the lock.
+    /// Waits until a busy lock may have become free, by watching one node without requesting the lock. If a majority
+    /// has a pause, it only sleeps.
     pub(crate) async fn until_free(&self, policy: &Policy<'_>) {
         let (context, key) = (&self.context, &policy.lock.key);
         let waiter = self.quorum.new_waiter();
@@ -53,12 +54,28 @@ impl Acquirer {
             let Some(watched) = self.quorum.watch(key, &waiter, node).await else {
                 break;
             };
-            if watched.holder.is_none() && !has_waited && node.is_none() {
-                // The holder's key may be missing on this node until the next renewal, so watch a node that has it.
-                // Otherwise, each attempt would lock and release this node, and wake all other standbys.
-                node = self.quorum.node_of_holder(key).await;
-                if node.is_some() {
-                    continue;
+            let is_paused = watched
+                .holder
+                .as_ref()
+                .is_some_and(|it| it.owner.is_pause());
+            if is_paused || watched.holder.is_none() && !has_waited && node.is_none() {
+                // The holder's key may be missing on this node until the next renewal, or a pause may be left on it. So
+                // watch a node that has the key. Otherwise, each attempt would wake all other standbys.
+                match self.quorum.node_of_holder(key).await {
+                    Some((_, holder)) if holder.owner.is_pause() => {
+                        // `resume` frees no key sooner than `max_ttl`.
+                        let left = holder.remaining.unwrap_or(Duration::MAX);
+                        return sleep(
+                            left.clamp(POLL_INTERVAL.0, context.max_ttl.max(POLL_INTERVAL.0)),
+                        )
+                        .await;
+                    }
+                    Some((other, _)) if node.is_none() => {
+                        node = Some(other);
+                        continue;
+                    }
+                    _ if is_paused => return sleep(longest).await,
+                    _ => {}
                 }
             }
             self.holders

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_loop_yields_even_if_its_pauses_end_at_once() {
+    async fn the_loop_yields_even_if_its_sleeps_end_at_once() {
         assert!(wait(|_| {}).now_or_never().is_none());
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::Run;
 use crate::database::receipt::{Done, Mark, Receipt, Stored};
@@ -24,7 +24,15 @@ pub struct Inspection {
     pub nodes: Vec<NodeInspection>,
     /// The last successful run, if the key belongs to a job.
     pub last_run: Option<LastRun>,
-    /// The last ten runs, the newest first, if the key belongs to a job that is not inside another one.
+    /// Whether the key belongs to a job that has been scheduled or has run, even if its last run was cleared.
+    pub is_job: bool,
+    /// Whether [`repeat`](crate::LockManager::repeat) has scheduled the job.
+    pub is_scheduled: bool,
+    /// Whether a scheduled job is not running, although it has not succeeded for two periods, or for a due time of `cron`
+    /// that is over a minute ago.
+    pub is_overdue: bool,
+    /// A job's last ten runs, the newest first. An inner job has only those that have ended since its last success, and so
+    /// does a job with a placeholder in its key that is called outside `repeat`.
     pub runs: Vec<Run>,
     /// How much longer [`repeat`](crate::LockManager::repeat) delays the job, because its last runs did not finish.
     pub delay: Option<Duration>,
@@ -44,6 +52,10 @@ pub struct Inspection {
     /// A human-readable reason why `permits` may be incomplete.
     pub permits_error: Option<Arc<str>>,
     needed: usize,
+    /// The period of the last success with `every`, or zero.
+    pub(super) period: Duration,
+    /// How many of `runs` began after the last success.
+    pub(super) runs_since_success: usize,
 }
 
 /// The kind of idempotency record that the `lock_claims_v1` table holds for a key.
@@ -268,7 +280,10 @@ impl Inspection {
         );
         // Use the newest last-run record, because a node that was unreachable may have an outdated one.
         let records = states.filter_map(|state| state.record.as_ref());
-        let last_run = latest(records).1.map(LastRun::from);
+        let is_job = records.clone().next().is_some();
+        let record = latest(records).1;
+        let period = record.map_or_default(|it| it.record.every);
+        let last_run = record.map(LastRun::from);
         let nodes = nodes.into_iter().map(|(node, key_state)| {
             let (key_state, error) = match key_state {
                 Ok(key_state) => (key_state, None),
@@ -287,6 +302,9 @@ impl Inspection {
             key,
             nodes: nodes.collect(),
             last_run,
+            is_job,
+            is_scheduled: false,
+            is_overdue: false,
             runs: Vec::new(),
             delay: None,
             result,
@@ -296,6 +314,8 @@ impl Inspection {
             permits: Vec::new(),
             permits_error: None,
             needed,
+            period,
+            runs_since_success: 0,
         }
     }
 
@@ -312,8 +332,13 @@ impl Inspection {
                     .as_ref()
                     .is_none_or(|last| last.tick < run.tick)
                 {
+                    // The nodes have missed this success.
+                    self.is_overdue &= run.next_due.is_some_and(|due| due < SystemTime::now());
+                    let later = self.runs.iter().take_while(|it| it.age <= run.age).count();
+                    self.runs_since_success = self.runs_since_success.min(later);
                     self.last_run = Some(run);
                 }
+                self.is_job = true;
                 ReceiptKind::JobRun
             }
             Some(Receipt::Done(Done::Result(content))) => {
@@ -374,6 +399,14 @@ impl Inspection {
     pub fn paused_nodes(&self) -> usize {
         let holders = self.nodes.iter().filter_map(|node| node.holder.as_ref());
         holders.filter(|holder| holder.owner.is_pause()).count()
+    }
+
+    /// Whether anything shows that the key is in use, so that it is not mistyped. `lockctl` calls this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        let has_value = |node: &NodeInspection| node.holder.is_some() || node.is_unreadable;
+        self.is_job || !self.permits.is_empty() || self.nodes.iter().any(has_value)
     }
 
     /// Describes a pause that is not known to be on a majority.
@@ -493,6 +526,9 @@ impl fmt::Display for Inspection {
         }
         if let Some(pause) = self.partial_pause() {
             writeln!(f, "{pause}")?;
+        }
+        if let Some(schedule) = self.schedule_text() {
+            writeln!(f, "{schedule}")?;
         }
         if let Some(last_run) = &self.last_run {
             let next = last_run.next_due_text();

@@ -6,15 +6,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join, join_all, select};
+use futures_util::future::{Either, join_all, select};
 use tokio::sync::oneshot;
 
 use super::inspection::{Inspection, LockStatus, format_ttl};
-use super::permits;
+use super::{permits, reading};
 use crate::database::receipt::Stored;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
-use crate::node::{Deadline, KeyState, NodeError, RERUNS, RERUNS_LOCK, Scan, Scanned, VOTES};
+use crate::node::{Deadline, RERUNS, RERUNS_LOCK, Scan, Scanned, VOTES};
 use crate::quorum::Quorum;
 use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, HumanDuration, Table};
@@ -30,7 +30,7 @@ const BATCH_SIZE: usize = 32;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The keys with a lock or permit that is not known to be free, a pause, a recent or last run, a pending run request,
+    /// The keys with a lock or permit that is not known to be free, a pause, a schedule, a recent or last run, a pending run request,
     /// an in-doubt marker or an unreadable record, in sorted order.
     pub locks: Vec<Inspection>,
     /// Whether more keys matched than the limit allowed.
@@ -126,18 +126,14 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     let names = || quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     let mut locks = Vec::new();
     for keys in keys.chunks(BATCH_SIZE) {
-        let has_failed = |node: usize| errors[node].is_some();
-        let read = |key| join(states(quorum, key, &errors), quorum.runs(key, has_failed));
+        let read = |key| reading::read(quorum, key, errors.clone());
         let responses = join_all(keys.iter().map(read)).await;
-        for (key, (states, runs)) in keys.iter().zip(responses) {
-            for (error, state) in errors.iter_mut().zip(&states) {
-                if let Err(failed @ (NodeError::Failed(..) | NodeError::Disconnected(_))) = state {
-                    *error = Some(failed.clone());
-                }
+        for (key, (mut lock, failed)) in keys.iter().zip(responses) {
+            for (error, failed) in errors.iter_mut().zip(failed) {
+                *error = error.take().or(failed);
             }
-            let mut lock = Inspection::new(key.clone(), quorum.majority(), names().zip(states));
-            lock.run_requested = reruns.get(key).map(|request| request.age);
-            lock.add_runs(runs, quorum.context.wall_clock.now());
+            let request_age = reruns.get(key).map(|request| request.age);
+            lock.add_request(request_age, quorum.context.wall_clock.now());
             if let Some(stored) = receipts.get(&*key.prefixed(&quorum.context.prefix)) {
                 lock.merge_receipt(stored);
             }
@@ -161,26 +157,12 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     }
 }
 
-/// Reads a key's state from each node. Nodes that have already failed are skipped, because they would delay every key.
-async fn states(
-    quorum: &Quorum,
-    key: &LockKey,
-    errors: &[Option<NodeError>],
-) -> Vec<Result<KeyState, NodeError>> {
-    let prefixed_key = key.prefixed(&quorum.context.prefix);
-    let deadline = quorum.long_deadline();
-    let pending = quorum.ask_all(deadline, |node, position| match &errors[position] {
-        Some(error) => Box::pin(std::future::ready(Err(error.clone()))),
-        None => node.inspect(Arc::clone(&prefixed_key), deadline),
-    });
-    pending.await
-}
-
 /// Returns whether the lock itself needs a row in the listing, regardless of its other permits.
 fn has_own_row(lock: &Inspection) -> bool {
     lock.status() != LockStatus::Free
         || lock.paused_nodes() > 0
         || lock.last_run.is_some()
+        || lock.is_scheduled
         || !lock.runs.is_empty()
         || lock.doubt.is_some()
         || lock.run_requested.is_some()
@@ -230,7 +212,12 @@ fn last_run(lock: &Inspection) -> String {
     let requested = lock
         .run_requested
         .map(|age| format!("run requested {} ago", HumanDuration(age)));
-    let parts = last.into_iter().chain(since_success).chain(requested);
+    let schedule = lock.schedule_text().map(str::to_owned);
+    let parts = schedule
+        .into_iter()
+        .chain(last)
+        .chain(since_success)
+        .chain(requested);
     let parts: Vec<_> = parts.chain(lock.partial_pause()).collect();
     if parts.is_empty() {
         none()

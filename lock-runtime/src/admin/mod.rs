@@ -9,8 +9,10 @@ mod database;
 mod force_release;
 mod inspection;
 mod listing;
+mod overdue;
 mod pause;
 mod permits;
+mod reading;
 mod runs;
 
 use std::sync::Arc;
@@ -31,6 +33,7 @@ pub use inspection::{
 };
 pub use listing::Listing;
 pub(crate) use listing::list;
+pub(crate) use overdue::first_overdue;
 pub use pause::Pause;
 pub(crate) use pause::{pause, resume};
 
@@ -46,35 +49,55 @@ pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspec
     check_key(quorum, &key)?;
     let task_quorum = Arc::clone(quorum);
     let inspected = key.clone();
-    let responses =
-        responses_by_node(quorum, async move { task_quorum.inspect(&inspected).await }).await;
+    let responses = responses_by_node(
+        quorum,
+        async move { task_quorum.inspect(&inspected, &[]).await },
+    )
+    .await;
     Ok(Inspection::new(key, quorum.majority(), responses))
 }
 
-/// Implements [`LockManager::inspect`](crate::LockManager::inspect). Unlike [`inspect`], it also reads the lock's
-/// permits, its recent runs and any pending run request.
-pub(crate) async fn inspect_all(
+/// Like [`inspect`], but also reads the key's recent runs and any pending run request.
+pub(crate) async fn inspect_with_runs(
     quorum: &Arc<Quorum>,
     key: LockKey,
 ) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
-    let task_quorum = Arc::clone(quorum);
-    let job = key.clone();
-    let of_job = async move {
-        task_quorum.startup.finished().await;
-        let request = async { task_quorum.reruns(&job).await.ok()?.remove(&job) };
-        join(request, task_quorum.runs(&job, |_| false)).await
+    // The task can only extrapolate from the last reading of a user's clock.
+    quorum.context.wall_clock.now();
+    let (task_quorum, job) = (Arc::clone(quorum), key.clone());
+    let work = async move {
+        let quorum = &*task_quorum;
+        quorum.startup.finished().await;
+        let request = async { quorum.reruns(&job).await.ok()?.remove(&job) };
+        let read = reading::read(quorum, &job, vec![None; quorum.nodes().len()]);
+        let (request, (mut lock, _)) = join(request, read).await;
+        lock.add_request(request.map(|it| it.age), quorum.context.wall_clock.now());
+        lock
     };
-    let of_job = quorum.context.runtime.run_to_end(of_job);
-    let (lock, of_job) = join(inspect_with_permits(quorum, key), of_job).await;
-    let (mut lock, (request, runs)) = (lock?, of_job.unwrap_or_default());
-    lock.run_requested = request.map(|request| request.age);
-    lock.add_runs(runs, quorum.context.wall_clock.now());
-    Ok(lock)
+    match quorum.context.runtime.run_to_end(work).await {
+        Some(lock) => Ok(lock),
+        // This says for each node that the manager has stopped.
+        None => inspect(quorum, key).await,
+    }
 }
 
-async fn inspect_with_permits(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
-    let mut lock = inspect(quorum, key).await?;
+/// Warns of a key that may be mistyped, before a pause or a request for a run that would then have no effect.
+pub(crate) fn warn_if_unknown(lock: &Inspection) {
+    if !lock.is_known() && lock.status() == LockStatus::Free {
+        log!(
+            warn,
+            "the key of a pause or a request for a run is neither held nor a known job; check it and the prefix, because patterns are not expanded"
+        );
+    }
+}
+
+/// Implements [`LockManager::inspect`](crate::LockManager::inspect), which also reads the lock's permits.
+pub(crate) async fn inspect_all(
+    quorum: &Arc<Quorum>,
+    key: LockKey,
+) -> Result<Inspection, LockError> {
+    let mut lock = inspect_with_runs(quorum, key).await?;
     let task_quorum = Arc::clone(quorum);
     let mut with_permits = lock.clone();
     let work = async move {

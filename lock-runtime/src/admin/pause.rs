@@ -1,9 +1,10 @@
 //! Pauses and resumes a lock.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{check_key, responses_by_node};
+use super::{check_key, inspect_with_runs, responses_by_node, warn_if_unknown};
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::PauseChange;
@@ -16,7 +17,8 @@ const MAX_PAUSE: Duration = Duration::from_hours(30 * 24);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Pause {
-    /// The time until the pause has ended on all nodes that responded. `None` if none of them has a pause.
+    /// The time until the pause ends. After `pause`, that is on a majority, and can be later than requested. After `resume`,
+    /// it is on all nodes that responded, and `None` if none of them has a pause.
     pub remaining: Option<Duration>,
     /// The nodes that were not changed, with their reasons. They are a minority.
     pub failed_nodes: Vec<NodeVote>,
@@ -32,6 +34,7 @@ pub(crate) async fn pause(
         let reason = "a pause lasts at most 30 days; use a shorter one, and repeat it";
         return Err(LockError::invalid_call(&key, reason));
     }
+    warn_if_unknown(&inspect_with_runs(quorum, key.clone()).await?);
     let pause = change(quorum, &key, PauseChange::Set, time).await?;
     log!(debug, key = key.as_str(), "paused this key");
     log!(warn, time = ?pause.remaining.unwrap_or(time), "lock paused");
@@ -62,12 +65,12 @@ async fn change(
     let (task_quorum, task_key) = (Arc::clone(quorum), key.clone());
     let work = async move { task_quorum.pause(&task_key, change, time).await };
 
-    let (mut remaining, mut failed_nodes) = (None, Vec::new());
+    let (mut times, mut failed_nodes) = (Vec::new(), Vec::new());
     for (node, response) in responses_by_node(quorum, work).await {
         match response {
             Ok(holder) => {
                 let pause = holder.filter(|it| it.owner.is_pause());
-                remaining = remaining.max(pause.and_then(|it| it.remaining));
+                times.extend(pause.and_then(|it| it.remaining));
             }
             Err(error) => failed_nodes.push(NodeVote {
                 node,
@@ -79,8 +82,13 @@ async fn change(
         let reason = "too few lock nodes were changed, so it is not known whether it is paused; pause or resume again";
         return Err(LockError::no_quorum(key, reason, failed_nodes));
     }
+    times.sort_by_key(|time| Reverse(*time));
+    let last = match change {
+        PauseChange::Set => times.get(quorum.majority() - 1),
+        PauseChange::Shorten => times.first(),
+    };
     Ok(Pause {
-        remaining,
+        remaining: last.copied(),
         failed_nodes,
     })
 }

@@ -4,34 +4,69 @@ use std::time::{Duration, SystemTime};
 
 use super::Inspection;
 use super::listing::owner_name;
-use crate::node::{MAX_RUNS, Run, RunOutcome};
+use crate::node::{Header, MAX_RUNS, Run, RunList, RunOutcome};
 use crate::quorum::Crashes;
 use crate::util::fmt::{HumanDuration, Table, Utc};
 use crate::util::wall_clock::span;
 
-/// How far the clocks of the nodes and of the processes may differ, when a run's age is compared with that of a success.
-const CLOCK_MARGIN: Duration = Duration::from_secs(1);
-
 impl Inspection {
-    /// Adds the recent runs. The lock and the last-run record show what has become of a run whose end is missing.
-    pub(super) fn add_runs(&mut self, runs: Vec<Run>, now: SystemTime) {
-        for mut run in runs {
-            let mut holders = self.nodes.iter().flat_map(|node| &node.holder);
-            let has_succeeded = self.last_run.iter().any(|it| it.owner == run.owner);
-            if !run.has_ended() && has_succeeded {
-                run.outcome = RunOutcome::Succeeded;
-            } else if !run.has_ended() && holders.all(|it| it.owner != run.owner) {
-                run.outcome = RunOutcome::DidNotFinish;
-            }
-            run.age = span(run.started, now);
-            self.runs.push(run);
-        }
-        if self.runs.iter().all(Run::has_ended) {
-            self.add_delay(now);
+    /// Merges the nodes' runs, except for the failures that a later success has made obsolete.
+    pub(super) fn current_runs(&self, lists: &[RunList]) -> Vec<Run> {
+        let lists = lists.iter().filter(|list| self.is_current(list));
+        Run::merge(lists.map(|list| list.runs.clone()).collect())
+    }
+
+    fn is_current(&self, list: &RunList) -> bool {
+        !self.last_run.iter().any(|it| list.precedes(&it.owner))
+    }
+
+    /// The lock and the last-run record show what has become of a run whose end is missing.
+    pub(super) fn outcome_of(&self, run: &Run) -> RunOutcome {
+        let mut holders = self.nodes.iter().flat_map(|node| &node.holder);
+        if run.has_ended() {
+            run.outcome
+        } else if self.last_run.iter().any(|it| it.owner == run.owner) {
+            RunOutcome::Succeeded
+        } else if holders.any(|it| it.owner == run.owner) {
+            RunOutcome::Running
+        } else {
+            RunOutcome::DidNotFinish
         }
     }
 
-    fn add_delay(&mut self, now: SystemTime) {
+    /// Adds the merged `runs`, and what the headers of the nodes' `lists` say.
+    pub(super) fn add_runs(&mut self, runs: Vec<Run>, lists: &[RunList], now: SystemTime) {
+        for mut run in runs {
+            (run.outcome, run.age) = (self.outcome_of(&run), span(run.started, now));
+            self.runs.push(run);
+        }
+
+        let lists = lists.iter().filter(|list| self.is_current(list));
+        let headers: Vec<_> = lists.filter_map(|list| list.header.as_ref()).collect();
+        let success = self.last_run.as_ref();
+        // A job that stores no success has named it in its header, so no clock is needed.
+        let success = success.filter(|it| !headers.contains(&&Header::after(Some(&it.owner))));
+        let since = Run::since_success(&self.runs, success, now).iter();
+        self.runs_since_success = since
+            .take_while(|run| run.outcome != RunOutcome::Succeeded)
+            .count();
+
+        self.is_job |= !self.runs.is_empty() || !headers.is_empty();
+        let first_overdue = headers.iter().filter_map(|header| match header {
+            Header::Scheduled { overdue, .. } => Some(*overdue),
+            Header::After(_) => None,
+        });
+        if let Some(first) = first_overdue.max() {
+            self.add_schedule(first, now);
+        }
+    }
+
+    /// Adds the age of a request for a run, and the delay after crashes, which such a request lifts.
+    pub(super) fn add_request(&mut self, age: Option<Duration>, now: SystemTime) {
+        self.run_requested = age;
+        if !self.is_scheduled || !self.runs.iter().all(Run::has_ended) {
+            return;
+        }
         // Only a job with `cron` takes a request, and its runs have a tick.
         let has_tick = self.runs.first().is_some_and(|run| run.tick.is_some());
         let request_age = self.run_requested.filter(|_| has_tick);
@@ -51,29 +86,38 @@ impl Inspection {
         ))
     }
 
-    /// Describes what has happened since the last success: the failed runs, and one that is running.
+    /// Describes what has happened since the last success: the failed runs, a stopped one, and one that is running.
     pub(super) fn since_success(&self) -> Vec<String> {
-        // A version that writes no recent runs can have succeeded later than all of them.
-        let success_age = self.last_run.as_ref().map_or(Duration::MAX, |it| it.age);
-        let since = self.runs.iter().take_while(|run| {
-            run.outcome != RunOutcome::Succeeded
-                && run.age.saturating_sub(CLOCK_MARGIN) <= success_age
-        });
-        let (failed, running): (Vec<_>, Vec<_>) = since.partition(|run| run.has_ended());
+        let since = || self.runs.iter().take(self.runs_since_success);
+        let began = |run: &Run| {
+            let (age, holder) = (HumanDuration(run.age), owner_name(&run.owner));
+            format!("started {age} ago on {holder}")
+        };
+        let has_failed = |run: &&Run| run.has_ended() && run.outcome != RunOutcome::Stopped;
 
         let mut parts = Vec::new();
-        if let Some(last) = failed.first() {
-            let count = match failed.len() {
+        if let Some(last) = since().find(has_failed) {
+            let count = match since().filter(has_failed).count() {
                 1 => "1 failed run".to_owned(),
-                count if count + running.len() < MAX_RUNS => format!("{count} failed runs"),
-                count => format!("at least {count} failed runs"),
+                count if self.runs_since_success == MAX_RUNS => {
+                    format!("at least {count} failed runs")
+                }
+                count => format!("{count} failed runs"),
             };
-            let (age, holder) = (HumanDuration(last.age), owner_name(&last.owner));
-            let latest = format!("the latest started {age} ago on {holder}: {}", last.outcome);
-            parts.push(format!("{count}, {latest}"));
+            parts.push(format!(
+                "{count}, the latest {}: {}",
+                began(last),
+                last.outcome
+            ));
+        }
+        if let Some(run) = since()
+            .next()
+            .filter(|it| it.outcome == RunOutcome::Stopped)
+        {
+            parts.push(format!("a run that {} was stopped", began(run)));
         }
         parts.extend(self.delay_text());
-        if let Some(run) = running.first() {
+        if let Some(run) = since().find(|run| !run.has_ended()) {
             parts.push(format!("running for {}", HumanDuration(run.age)));
         }
         parts

@@ -21,13 +21,10 @@ use crate::telemetry::{
 impl Guard {
     /// Reports a call that is dropped before its body completes. A panic does not count as a
     /// cancellation.
-    pub(super) fn report_cancellation(&self) {
+    pub(super) fn report_cancellation(&self, end: BodyEnd) {
         self.count_transaction(TransactionOutcome::Failed);
         let lease = self.lease().inner();
-        if std::thread::panicking() {
-            lease.end_body(BodyEnd::Panicked);
-        } else {
-            lease.end_body(BodyEnd::Cancelled);
+        if end == BodyEnd::Cancelled {
             count_cancellation(lease);
             if was_spared_by_shutdown(lease) {
                 log_end_after_shutdown(lease);

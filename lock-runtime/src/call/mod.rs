@@ -34,12 +34,13 @@ use crate::context::replay_log::Problem;
 use crate::error::LockError;
 use crate::jobs;
 use crate::lease::current::Running;
-use crate::lease::{Lease, nesting, no_return};
+use crate::lease::ending::BodyEnd;
+use crate::lease::{Lease, LeaseInner, nesting, no_return};
 use crate::manager::LockRequest;
 use crate::node::Content;
 use crate::options::{Role, Work};
 use crate::quorum::NotAcquired;
-use crate::telemetry::CallSpan;
+use crate::telemetry::{CallSpan, TransactionOutcome};
 
 use body::{LeaseShare, Run};
 use outcome::{Begun, Encode, Json, Nodes, NotRun, Outcome, Ran, Replay, Store, Success};
@@ -106,6 +107,13 @@ async fn check_and_acquire(request: &LockRequest, wait: &mut Wait) -> Result<Lea
     .await;
     report::log_acquisition(&request.options, &lease, wait.attempts);
     lease
+}
+
+/// Keeps the error of a failed transaction for `repeat`, because the function may not return it.
+fn record_failure(lease: &LeaseInner, error: &LockError) {
+    if TransactionOutcome::of(error).is_some() {
+        lease.ending.record_error(error);
+    }
 }
 
 /// Implements [`LockRequest::acquire`], whose caller gets the lease instead of giving a body.
@@ -206,6 +214,13 @@ impl Guard {
         replay: &R,
     ) -> Result<R::Value, LockError> {
         if self.lease.is_some() {
+            if let NotRun::Error(error) = &not_run {
+                let lease = self.lease().inner();
+                record_failure(lease, error);
+                if lease.plan.is_job() {
+                    jobs::call::not_started(&lease.plan, error);
+                }
+            }
             if let NotRun::Stored(_) | NotRun::Error(LockError::AlreadyDone { .. }) = not_run {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
                 // the next call can skip the job without a query.
@@ -260,7 +275,7 @@ impl Guard {
             Ok(succeeded) => match nesting::begin_commit(&lease, S::ROLLS_BACK) {
                 Ok(()) => Ended::Succeeded(value.write(succeeded, &lease)),
                 Err((lock, end)) => {
-                    output = Err(self.report_stop(lock, end));
+                    output = Err(self.stop(lock, end));
                     Ended::Stopped
                 }
             },
@@ -307,7 +322,11 @@ impl Guard {
             }
         };
         if has_returned {
+            if let Err(error) = &stored {
+                record_failure(lease, error);
+            }
             self.report_end(is_success, stored.as_ref());
+            lease.end_body(BodyEnd::Returned);
         }
         // Without a commit, the in-doubt marker stays until the nodes have confirmed the result.
         let deletes_marks =

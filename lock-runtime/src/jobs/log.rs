@@ -1,15 +1,16 @@
 //! Logs the start of each run and one line for its end, so that an operator can see whether a job ran.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use super::run_end::{RunEnd, StoppedBy};
 use crate::lease::LeaseInner;
 use crate::lease::ending::BodyEnd;
-use crate::lease::job_run::{last_run, run_time, was_paused};
+use crate::lease::job_run::{acquired_at, last_run, run_time};
 use crate::quorum::Schedule;
 use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
-use crate::util::wall_clock::{after, span};
+use crate::util::wall_clock::span;
 
 /// The shortest period for which runs are logged at `INFO`. More frequent jobs would flood the log. Nested jobs and
 /// `tick` jobs are always logged at `DEBUG`.
@@ -20,9 +21,6 @@ const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) fn started(lease: &LeaseInner) {
-    if lease.run.start(lease.context().now(), due(lease)) {
-        lease.context().lifecycle.unreported_runs.enter();
-    }
     let name = lease.name();
     if logs_at_info(lease) {
         log!(info, name, due = %due_text(lease), reason = reason(lease), "job started");
@@ -82,9 +80,11 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
     let name = lease.name();
     let took = run_time(lease);
     let lost_its_repeat = lease.run.lost_its_repeat();
-    if was_paused(lease) && !is_inner_job(lease) {
+    let stopped_by = RunEnd::of(lease).stopped_by;
+    let stopped_by = stopped_by.filter(|_| !is_inner_job(lease));
+    if stopped_by == Some(StoppedBy::Pause) {
         log!(warn, name, due = %due_text(lease), ?took, "job stopped, because an operator has paused it");
-    } else if was_stopped_for_shutdown(lease) && !is_inner_job(lease) {
+    } else if stopped_by == Some(StoppedBy::Shutdown) {
         // Only the caller has the job's own error.
         stopped_for_shutdown(lease, outcome);
     } else if lost_its_repeat && body == BodyEnd::Cancelled {
@@ -99,12 +99,6 @@ pub(crate) fn ensure_end(lease: &LeaseInner) {
     } else {
         log!(debug, name, due = %due_text(lease), ?took, outcome, "job ended without success");
     }
-}
-
-/// Whether an unsuccessful run is an expected part of a shutdown. A panic never is.
-pub(super) fn was_stopped_for_shutdown(lease: &LeaseInner) -> bool {
-    let was_for_shutdown = lease.ending.was_for_shutdown();
-    was_for_shutdown.unwrap_or_else(|| lease.is_shutting_down())
 }
 
 pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
@@ -144,23 +138,6 @@ pub(super) fn is_inner_job(lease: &LeaseInner) -> bool {
     lease.jobs().nth(1).is_some()
 }
 
-fn acquired_at(lease: &LeaseInner) -> SystemTime {
-    let now = lease.context().wall_clock.now();
-    now.checked_sub(lease.held.age()).unwrap_or(now)
-}
-
-/// Returns when this run was due, or `None` if its tick is a plain number. With `every`, a run is due when the previous
-/// period ends, or immediately if there is no last-run record.
-fn due(lease: &LeaseInner) -> Option<SystemTime> {
-    match (lease.plan.schedule()?, last_run(lease)) {
-        (Schedule::Every(period), Some(last)) => {
-            after(acquired_at(lease), period).checked_sub(last.since_begin())
-        }
-        (Schedule::Every(_), None) => Some(acquired_at(lease)),
-        (schedule, _) => schedule.due(),
-    }
-}
-
 fn due_text(lease: &LeaseInner) -> String {
     let tick = lease.plan.schedule().map_or(0, |it| it.job().tick);
     let due = lease.run.due();
@@ -172,7 +149,10 @@ fn reason(lease: &LeaseInner) -> &'static str {
         Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(lease.context()),
         _ => MAX_ON_TIME_DELAY,
     };
-    let is_late = due(lease).is_some_and(|due| span(due, acquired_at(lease)) > on_time);
+    let is_late = lease
+        .run
+        .due()
+        .is_some_and(|due| span(due, acquired_at(lease)) > on_time);
     if is_late && lease.run.is_takeover() {
         return "takeover";
     }

@@ -11,7 +11,7 @@ use crate::manager::ManagerInner;
 use crate::node::StoredRecord;
 use crate::options::{Plan, Timetable, check_unit};
 use crate::quorum::Schedule;
-use crate::telemetry::{CALL_LINES, SETTING_LINES, log, log_or_print};
+use crate::telemetry::{CALL_LINES, SETTING_LINES, log, log_or_print, targets};
 use crate::util::fmt::HumanDuration;
 use crate::util::mutex::Locked;
 
@@ -30,6 +30,7 @@ pub(super) fn check_settings(manager: &ManagerInner, plan: &Plan) {
     {
         log!(
             warn,
+            target: targets::JOB_MISTAKES,
             name,
             "tick looks like the current time, so each replica runs the job; pass the due time, or use cron"
         );
@@ -81,6 +82,7 @@ pub(super) fn check_record(
     if !has_other_schedule && let Some(left_out) = CALL_LINES.may_log(name, "earlier tick") {
         log!(
             warn,
+            target: targets::JOB_MISTAKES,
             name,
             left_out,
             "tick skipped: the job has succeeded for a later one"
@@ -98,6 +100,7 @@ pub(super) fn check_repeated_inner_job(plan: &Plan) {
     {
         log!(
             warn,
+            target: targets::JOB_MISTAKES,
             name,
             outer,
             "inner job skipped, because this run has just completed the same key and tick; put the item's id into the key, or call a shared step only once"
@@ -116,6 +119,7 @@ pub(super) fn warn_of_skipped_months(plan: &Plan) {
         let (name, cron) = (plan.lock.name, calendar.to_string());
         log_or_print!(
             warn,
+            target: targets::JOB_MISTAKES,
             name,
             cron,
             "the schedule skips each month that lacks its day; for the last day of every month, write `L`, and switch early in a month, because `L` just after a run runs that month twice"
@@ -156,6 +160,7 @@ fn log_other_schedule(manager: &ManagerInner, plan: &Plan, last: &LastRun, every
         let job = describe(plan);
         log!(
             info,
+            target: targets::JOB_MISTAKES,
             job,
             other,
             "the last run had another schedule: either the schedule has changed, or this job and another one share a key"
@@ -182,6 +187,7 @@ fn warn_of_shared_key(plan: &Plan, other: &str) {
         let job = describe(plan);
         log!(
             warn,
+            target: targets::JOB_MISTAKES,
             job,
             other,
             "two jobs share a key, or one job is called with two schedules or zones, so one of them may never run; give each job its own key, but keep the key if both are the same job, or it runs twice"

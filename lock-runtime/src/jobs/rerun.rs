@@ -19,7 +19,8 @@ impl LockManager {
     ///
     /// Within a minute, one replica that calls [`repeat`](Self::repeat) runs the job with its usual number of attempts.
     /// The request ends on success, at the next due time or after an hour, and [`inspect`](Self::inspect) shows it
-    /// until then. This call clears nothing, and continues if the future is dropped.
+    /// until then. This call clears nothing, and continues if the future is dropped. It logs a warning if the
+    /// nodes know no such job.
     ///
     /// # Errors
     ///
@@ -31,7 +32,8 @@ impl LockManager {
     #[doc(alias("rerun", "trigger"))]
     pub async fn request_run(&self, key: impl Into<LockKey>) -> Result<(), LockError> {
         let quorum = &self.inner.quorum;
-        let lock = admin::inspect(quorum, key.into()).await?;
+        let lock = admin::inspect_with_runs(quorum, key.into()).await?;
+        admin::warn_if_unknown(&lock);
         let key = lock.key;
         let now = quorum.context.wall_clock.now();
         match lock.last_run {

@@ -2,7 +2,7 @@
 
 use crate::options::Plan;
 use crate::quorum::Schedule;
-use crate::telemetry::{SETTING_LINES, log};
+use crate::telemetry::{SETTING_LINES, log, targets};
 
 /// Logs once that a call does not schedule its job. The user's own timer is a valid caller, so this is not a warning.
 pub(super) fn report(plan: &Plan) {
@@ -12,6 +12,7 @@ pub(super) fn report(plan: &Plan) {
     if has_schedule && SETTING_LINES.may_log(name, "without repeat").is_some() {
         log!(
             info,
+            target: targets::WITHOUT_REPEAT,
             name,
             "job called outside `repeat`, so this call runs it at most once; to run it on schedule, spawn `locks.repeat(job)`"
         );

@@ -101,7 +101,7 @@ impl Lead {
 
     /// Waits to become the leader, even through outages, and then runs the task inside [`scope`](LockManager::scope).
     ///
-    /// If the lock is lost, the task is cancelled. This replica pauses for at least 300 ms, so that another one can take
+    /// If the lock is lost, the task is cancelled. This replica waits for at least 300 ms, so that another one can take
     /// over, and then stands by for a new term. Anything that the task has spawned is **not** cancelled.
     ///
     /// If the task returns or panics, the lock is released and the value or panic is passed to the caller. This replica then
@@ -196,17 +196,15 @@ impl Lead {
             match error {
                 LockError::Busy { .. } => {
                     let plan = self.request.options.validate(&manager.context)?;
-                    acquirer.pause(acquirer.until_free(&plan.policy())).await?;
+                    acquirer.idle(acquirer.until_free(&plan.policy())).await?;
                 }
                 LockError::Lost { .. } | LockError::CommitUnknown { .. } => {
                     // This process may have caused the loss, so wait long enough for a standby to take over.
-                    let pause = async { sleep(backoff.next().max(TAKEOVER_TIME)).await };
-                    acquirer.pause(pause).await?;
+                    let wait = async { sleep(backoff.next().max(TAKEOVER_TIME)).await };
+                    acquirer.idle(wait).await?;
                 }
                 LockError::NoQuorum { .. } | LockError::Overloaded { .. } => {
-                    acquirer
-                        .pause(async { sleep(backoff.next()).await })
-                        .await?;
+                    acquirer.idle(async { sleep(backoff.next()).await }).await?;
                 }
                 error => return Err(error),
             }

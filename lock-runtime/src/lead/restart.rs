@@ -26,8 +26,8 @@ const BACKOFF_RESET_TIME: Duration = Duration::from_mins(1);
 impl Lead {
     /// Keeps this replica in the election when its task returns `Err` or panics.
     ///
-    /// The replica logs the error, releases the lock, and pauses so that another one can take over. Then it stands by again.
-    /// The pause starts at 500 ms, doubles with each failure up to five seconds, and resets after a minute without one.
+    /// The replica logs the error, releases the lock, and waits so that another one can take over. Then it stands by again.
+    /// That wait starts at 500 ms, doubles with each failure up to five seconds, and resets after a minute without one.
     pub fn restart(self) -> RestartingLead {
         RestartingLead(self)
     }
@@ -59,7 +59,7 @@ impl RestartingLead {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Lead::run`]. A shutdown also interrupts the pause after a failure.
+    /// Returns the same errors as [`Lead::run`]. A shutdown also interrupts the wait after a failure.
     pub async fn run<F, Fut, T>(self, mut task: F) -> Result<T, LockError>
     where
         F: FnMut(Term) -> Fut,
@@ -80,7 +80,7 @@ impl RestartingLead {
                 backoff = INITIAL_BACKOFF;
             }
             let acquirer = &self.0.locks.inner.acquirer;
-            acquirer.pause(async move { sleep(backoff).await }).await?;
+            acquirer.idle(async move { sleep(backoff).await }).await?;
             backoff = backoff.saturating_mul(2).min(MAX_BACKOFF);
         }
     }

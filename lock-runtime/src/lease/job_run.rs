@@ -1,15 +1,13 @@
 //! The progress of a job's run, which its log lines describe.
 
-use std::iter::once;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use super::nesting::stop_reason;
 use super::{LeaseInner, current};
-use crate::node::{LockOwner, Run, RunOutcome, StoredRecord};
+use crate::node::{LockOwner, RunOutcome, RunsUpdate, StoredRecord};
 use crate::quorum::Schedule;
-use crate::telemetry::Loss;
+use crate::util::wall_clock::after;
 
 #[derive(Debug, Default)]
 pub(crate) struct JobRun {
@@ -22,18 +20,13 @@ pub(crate) struct JobRun {
     lost_its_repeat: AtomicBool,
     has_seen_shutdown: AtomicBool,
     is_end_logged: AtomicBool,
-    /// The run as the nodes have it among the recent runs.
-    pub(crate) stored: OnceLock<Box<Run>>,
+    /// What the start of the run adds to the job's recent runs.
+    pub(crate) stored: OnceLock<Box<RunsUpdate>>,
     /// The outcome of a run whose body has stopped its work before the lease ended.
     pub(crate) given_outcome: OnceLock<RunOutcome>,
 }
 
 impl JobRun {
-    /// Records the start of the body. Returns `false` if it has started before.
-    pub(crate) fn start(&self, now: Instant, due: Option<SystemTime>) -> bool {
-        self.start.set((now, due)).is_ok()
-    }
-
     pub(crate) fn has_started(&self) -> bool {
         self.start.get().is_some()
     }
@@ -86,6 +79,14 @@ impl JobRun {
     }
 }
 
+/// Records the start of the body. A shutdown then waits for the line about its end.
+pub(crate) fn start(lease: &LeaseInner) {
+    let start = (lease.context().now(), due(lease));
+    if lease.run.start.set(start).is_ok() {
+        lease.context().lifecycle.unreported_runs.enter();
+    }
+}
+
 /// Returns the job's last-run record, as read when the lock was acquired, or `None` after the release.
 pub(crate) fn last_run(lease: &LeaseInner) -> Option<StoredRecord> {
     lease.held.read(lease.key(), |it| it.last_run().cloned())
@@ -97,23 +98,21 @@ pub(crate) fn run_time(lease: &LeaseInner) -> Duration {
     start.map_or(Duration::ZERO, |(at, _)| lease.context().since(*at))
 }
 
-/// Iterates over the losses of the job's own lock, and of the enclosing locks that stop its body. The loss of a function
-/// with `on_lost = continue` does not explain the failure of a job inside it.
-fn losses(lease: &LeaseInner) -> impl Iterator<Item = Loss> {
-    let enclosing = lease.chain().skip(1);
-    let stopping =
-        enclosing.filter(|it| it.held.loss().is_some() && stop_reason(lease, it).is_some());
-    once(lease).chain(stopping).filter_map(|it| it.held.loss())
+pub(crate) fn acquired_at(lease: &LeaseInner) -> SystemTime {
+    let now = lease.context().wall_clock.now();
+    now.checked_sub(lease.held.age()).unwrap_or(now)
 }
 
-/// Returns the innermost loss that has affected the run.
-pub(crate) fn loss(lease: &LeaseInner) -> Option<Loss> {
-    losses(lease).next()
-}
-
-/// Whether an operator's pause has stopped the run, through its own lock or one around it.
-pub(crate) fn was_paused(lease: &LeaseInner) -> bool {
-    lease.completed_run().is_none() && losses(lease).any(|loss| loss == Loss::Paused)
+/// Returns when this run was due, or `None` if its tick is a plain number. With `every`, a run is due when the previous
+/// period ends, or immediately if there is no last-run record.
+fn due(lease: &LeaseInner) -> Option<SystemTime> {
+    match (lease.plan.schedule()?, last_run(lease)) {
+        (Schedule::Every(period), Some(last)) => {
+            after(acquired_at(lease), period).checked_sub(last.since_begin())
+        }
+        (Schedule::Every(_), None) => Some(acquired_at(lease)),
+        (schedule, _) => schedule.due(),
+    }
 }
 
 /// Returns the owner under which the job holds its lock, or `None` after the release.

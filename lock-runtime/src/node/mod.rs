@@ -44,6 +44,7 @@ pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };
 pub(crate) use stored::result::{Content, Kind, LookupLimit, ResultLookup, StoredResult};
+pub(crate) use stored::run_list::{Header, RunList, RunsUpdate};
 pub(crate) use stored::runs::MAX_RUNS;
 pub use stored::runs::{Run, RunOutcome};
 pub(crate) use stored::{Lookup, StoredMark, StoredValue};
@@ -153,8 +154,8 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Box::pin(async { Ok(state.await?.holder) })
     }
 
-    /// Stores a string under one of the library's internal keys, even if the node abstains. [`holder`](Self::holder)
-    /// reads the string back as the key's owner.
+    /// Stores a string under one of the library's internal keys, even if the node abstains. [`get`](Self::get)
+    /// reads it back.
     fn put(
         self: Arc<Self>,
         _key: Arc<str>,
@@ -165,19 +166,33 @@ pub(crate) trait Node: Send + Sync + fmt::Debug {
         Box::pin(ready(Err(NodeError::unusable("it stores only locks"))))
     }
 
+    /// Reads the string under one of the library's internal keys, even if the node abstains.
+    fn get(self: Arc<Self>, _key: Arc<str>, _: Deadline) -> Pending<Option<Text>> {
+        Box::pin(ready(Err(NodeError::unusable("it stores only locks"))))
+    }
+
     /// Replaces the lock's owner with a tombstone, even if the node abstains. Returns the previous holder, if any. The
-    /// tombstone stays for at least that holder's remaining time. With [`ForceReleaseRequest::pause`], it changes the
-    /// lock's pause instead, and returns the holder afterwards.
+    /// tombstone stays for at least that holder's remaining time.
     fn force_release(self: Arc<Self>, request: Arc<ForceReleaseRequest>)
     -> Pending<Option<Holder>>;
 
-    /// Adds a run to the recent runs under `key`, or records its end. [`holder`](Self::holder) reads them back as the key's
-    /// owner. `timeout` starts when the future is first polled.
-    fn add_run(
+    /// Changes the lock's [pause](crate::token::PAUSE), even if the node abstains. Returns the holder afterwards.
+    fn pause(
         self: Arc<Self>,
         _key: Arc<str>,
-        _: &Run,
-        _ttl: Duration,
+        _: PauseChange,
+        _time: Duration,
+        _: Deadline,
+    ) -> Pending<Option<Holder>> {
+        Box::pin(ready(Err(NodeError::unusable("it cannot pause a lock"))))
+    }
+
+    /// Updates the recent runs under `key`, which [`get`](Self::get) reads back. `timeout` starts when the future is first
+    /// polled.
+    fn update_runs(
+        self: Arc<Self>,
+        _key: Arc<str>,
+        _: &RunsUpdate,
         _timeout: Duration,
     ) -> Pending<()> {
         Box::pin(ready(Err(NodeError::unusable("it stores only locks"))))
@@ -256,6 +271,14 @@ pub struct Holder {
     pub remaining: Option<Duration>,
 }
 
+/// The string under one of the library's internal keys.
+#[derive(Debug)]
+pub(crate) struct Text {
+    pub(crate) bytes: Vec<u8>,
+    /// The key's remaining TTL, or zero if it has none.
+    pub(crate) remaining: Duration,
+}
+
 /// What a node stores about a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyState {
@@ -284,17 +307,15 @@ pub(crate) struct ForceReleaseRequest {
     pub(crate) keep: Duration,
     /// An owner to write a tombstone for even where the lock is free, so that its next renewal cannot restore the lock.
     pub(crate) refused: Option<LockOwner>,
-    /// Set to change the lock's [pause](crate::token::PAUSE), instead of writing a tombstone.
-    pub(crate) pause: Option<PauseChange>,
     pub(crate) deadline: Deadline,
 }
 
 /// An operator's change to the pause of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PauseChange {
-    /// Replaces any holder or earlier pause with a pause that lasts for `keep`, or for the rest of a longer lease.
+    /// Replaces any holder with a pause that lasts for the given time, or for the rest of a longer lease or pause.
     Set,
-    /// Lowers the TTL of a longer pause to `keep`, and changes nothing else.
+    /// Lowers the TTL of a longer pause to the given time, and changes nothing else.
     Shorten,
 }
 

@@ -62,6 +62,7 @@ pub(crate) struct Job {
     /// `None` until a `cron` job has found its due time in the `timetable`.
     pub(crate) schedule: Option<Schedule>,
     pub(crate) timetable: Option<Timetable>,
+    pub(crate) has_placeholder: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -102,6 +103,11 @@ impl Plan {
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {
         self.job()?.timetable.as_ref()
+    }
+
+    /// Whether this is a job whose attribute has a placeholder in its key.
+    pub(crate) fn has_placeholder(&self) -> bool {
+        self.job().is_some_and(|job| job.has_placeholder)
     }
 
     pub(crate) fn stored(&self) -> Option<&StoredWork> {

@@ -1,4 +1,4 @@
-//! Inspects, pauses or force-releases a lock on all nodes. A forced release replaces the owner token with a *tombstone*, which
+//! Force-releases a lock on all nodes. A forced release replaces the owner token with a *tombstone*, which
 //! names that owner and blocks the key until the owner releases it or it expires.
 
 use std::future::ready;
@@ -8,10 +8,7 @@ use std::time::Duration;
 use super::Quorum;
 use super::rules::votes::majority;
 use crate::key::LockKey;
-use crate::node::{
-    Deadline, ForceReleaseRequest, Holder, KeyState, LockOwner, Node, NodeError, PauseChange,
-    PermitKeys,
-};
+use crate::node::{ForceReleaseRequest, Holder, LockOwner, NodeError, PermitKeys};
 
 /// The holder that an operator's request has found on one node.
 type FoundHolder = Result<Option<Holder>, NodeError>;
@@ -26,16 +23,6 @@ pub(crate) struct Taken {
 }
 
 impl Quorum {
-    pub(crate) async fn inspect(&self, key: &LockKey) -> Vec<Result<KeyState, NodeError>> {
-        self.startup.finished().await;
-        let wire_key = key.prefixed(&self.context.prefix);
-        let deadline = self.long_deadline();
-        self.ask_all(deadline, |node, _| {
-            node.inspect(Arc::clone(&wire_key), deadline)
-        })
-        .await
-    }
-
     /// Force-releases the permit with this `index`. Index 0 is the lock itself.
     ///
     /// The holder may keep using the permit until its next renewal fails or its lease ends. Tombstones reject its
@@ -52,7 +39,6 @@ impl Quorum {
                 key: Arc::clone(&wire_key),
                 keep,
                 refused,
-                pause: None,
                 deadline: self.long_deadline(),
             })
         };
@@ -76,32 +62,6 @@ impl Quorum {
             }
         });
         combine_responses(&answers, &refused.await, &owner, longest)
-    }
-
-    /// Writes or shortens a pause on all nodes. Returns each node's holder afterwards.
-    pub(crate) async fn pause(
-        &self,
-        key: &LockKey,
-        change: PauseChange,
-        keep: Duration,
-    ) -> Vec<FoundHolder> {
-        self.startup.finished().await;
-        let request = Arc::new(ForceReleaseRequest {
-            key: key.prefixed(&self.context.prefix),
-            // No lease lasts longer than `max_ttl`, so the holder has stopped by then.
-            keep: keep.max(self.context.max_ttl),
-            refused: None,
-            pause: Some(change),
-            deadline: self.long_deadline(),
-        });
-        let ask = |node: Arc<dyn Node>, _| node.force_release(Arc::clone(&request));
-        self.ask_all(request.deadline, ask).await
-    }
-
-    /// The deadline for an administrative request, which can wait longer than a lock call.
-    pub(crate) fn long_deadline(&self) -> Deadline {
-        const MIN_TIMEOUT: Duration = Duration::from_secs(1);
-        Deadline::within(self.node_timeout.saturating_mul(4).max(MIN_TIMEOUT))
     }
 }
 

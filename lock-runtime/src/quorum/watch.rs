@@ -1,7 +1,8 @@
 //! Reads who holds a busy lock, and watches for its release. The results are hints, and never grant a lock.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::Quorum;
 use crate::error::{NodeVote, Vote};
@@ -47,21 +48,26 @@ impl Quorum {
         None
     }
 
-    /// Returns the highest-ranked node on which the majority's owner holds the lock. Slow nodes rank last.
-    pub(crate) async fn node_of_holder(&self, key: &LockKey) -> Option<usize> {
+    /// Finds the highest-ranked node on which the majority's owner holds the lock, and returns it with that holder, whose
+    /// time ends with its majority. Slow nodes rank last.
+    pub(crate) async fn node_of_holder(&self, key: &LockKey) -> Option<(usize, Holder)> {
         let wire_key = key.prefixed(&self.context.prefix);
         let deadline = self.deadline();
         let holders = self.ask_all(deadline, |node, _| {
             node.holder(Arc::clone(&wire_key), deadline)
         });
-        let holders = holders.await.into_iter();
-        let owners: Vec<_> = holders.map(|holder| Some(holder.ok()??.owner)).collect();
-        self.ranks_with_slow_last(&wire_key)
-            .into_iter()
-            .find(|&node| {
-                let votes = owners.iter().filter(|owner| **owner == owners[node]);
-                votes.flatten().count() >= self.majority()
-            })
+        let holders: Vec<_> = holders.await.into_iter().map(|it| it.ok()?).collect();
+        let mut ranked = self.ranks_with_slow_last(&wire_key).into_iter();
+        ranked.find_map(|node| {
+            let holder = holders[node].as_ref()?;
+            let copies = holders
+                .iter()
+                .flatten()
+                .filter(|it| it.owner == holder.owner);
+            let mut copies: Vec<_> = copies.collect();
+            copies.sort_by_key(|it| Reverse(it.remaining.unwrap_or(Duration::MAX)));
+            Some((node, Holder::clone(copies.get(self.majority() - 1)?)))
+        })
     }
 
     /// Reads the holder of a busy lock from a node that voted `Busy`.

@@ -226,7 +226,6 @@ impl Server {
                     key: Arc::clone(&request.key),
                     keep: self.local_ttl(client, request.keep),
                     refused: request.refused.clone(),
-                    pause: request.pause,
                     deadline: no_wait(),
                 };
                 self.force_release(request).map(ServerAnswer::Holder)

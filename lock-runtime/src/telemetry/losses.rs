@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::log_or_print;
+use super::targets;
 use super::{CALL_LINES, CallMetrics, Counters, Loss, report};
 
 #[cfg(test)]
@@ -57,6 +58,7 @@ impl CallLosses {
             report(move || {
                 log_or_print!(
                     error,
+                    target: targets::VANISHED,
                     name,
                     left_out,
                     "lock vanished from Redis while its function ran, so another holder may have run too; look for a flush, an eviction, a failover, a restart, or a command of your application on the same key"

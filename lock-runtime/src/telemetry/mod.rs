@@ -15,6 +15,7 @@ mod recent_reasons;
 mod span;
 mod stats;
 mod stderr;
+pub mod targets;
 
 #[cfg(any(feature = "metrics", feature = "metrics-025"))]
 pub use metrics::buckets;

@@ -38,13 +38,16 @@ impl<T: Display> Display for Watched<T> {
 
 /// Like `log!`, for a problem that only this line reveals. Its fields must be variables.
 macro_rules! log_or_print {
-    ($level:ident, $($field:ident,)* $message:literal) => {{
+    ($level:ident, target: $target:expr, $($field:ident,)* $message:literal) => {{
         let message = $crate::telemetry::Watched::new($message);
-        $crate::telemetry::contain_panic(|| tracing::$level!($($field,)* "{}", message));
+        $crate::telemetry::contain_panic(|| tracing::$level!(target: $target, $($field,)* "{}", message));
         if !message.was_formatted() {
             $crate::telemetry::print($message, &[$((stringify!($field), &$field)),*]);
         }
     }};
+    ($level:ident, $($event:tt)+) => {
+        $crate::telemetry::log_or_print! { $level, target: module_path!(), $($event)+ }
+    };
 }
 
 pub(crate) use log_or_print;

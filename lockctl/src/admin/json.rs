@@ -1,8 +1,9 @@
 //! The `--json` output format. Fields may be added, but any other change requires a new [`VERSION`].
 
-use std::fmt::{Debug, Write};
+use std::fmt::Write;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use lock_runtime::__private::json_names;
 use lock_runtime::LockOwner;
 use lock_runtime::admin::{Inspection, Listing, LockStatus, ReceiptKind, Report, Run};
 use serde_json::{Value, json};
@@ -90,6 +91,9 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
         "expires_in_ms": remaining.map(millis),
         "permits": lock.permits_error.is_none().then(|| permits.collect::<Value>()),
         "unreadable": lock.nodes.iter().any(|node| node.is_unreadable),
+        "job": lock.is_job,
+        "scheduled": lock.is_scheduled,
+        "overdue": lock.is_overdue,
         "last_run": lock.last_run.as_ref().map(|run| json!({
             "age_ms": millis(run.age),
             "holder": run.owner.label(),
@@ -138,8 +142,8 @@ pub(super) fn report(report: &Report) -> Value {
         json!({
             "node": &*server.node,
             "server": &*server.server,
-            "state": variant(&server.state),
-            "cause": server.cause.as_ref().map(variant),
+            "state": json_names::server_state(&server.state),
+            "cause": server.cause.map(json_names::down_cause),
             "round_trip_ms": server.round_trip.map(|time| time.as_secs_f64() * 1e3),
             "version": server.version.as_deref(),
             "replicas": server.replicas,
@@ -148,7 +152,7 @@ pub(super) fn report(report: &Report) -> Value {
     let findings = report.findings.iter().map(|finding| {
         json!({
             "severity": finding.severity.to_string(),
-            "kind": variant(&finding.kind),
+            "kind": json_names::finding_kind(finding.kind),
             "nodes": finding.nodes.iter().map(|node| &**node).collect::<Value>(),
             "summary": finding.summary,
             "impact": finding.impact,
@@ -161,12 +165,4 @@ pub(super) fn report(report: &Report) -> Value {
         "servers": servers.collect::<Value>(),
         "findings": findings.collect::<Value>(),
     })
-}
-
-/// Returns the name of an enum variant, taken from the start of its `Debug` output.
-fn variant(value: &impl Debug) -> String {
-    format!("{value:?}")
-        .chars()
-        .take_while(char::is_ascii_alphanumeric)
-        .collect()
 }

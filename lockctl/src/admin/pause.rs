@@ -1,16 +1,102 @@
-//! `pause` and `resume`, and what `release` says about them.
+//! `pause` and `resume`.
 
 use std::time::Duration;
 
 use lock_runtime::__private::{Escaped, HumanDuration};
-use lock_runtime::LockManager;
-use lock_runtime::admin::{Inspection, LockStatus, RunOutcome};
+use lock_runtime::admin::{Inspection, LockStatus, Pause, RunOutcome};
 
-use super::{Output, json, nothing_done, require_servers};
-use crate::exit::{Exit, warn};
+use super::change::{Change, nothing_done, require_servers};
+use super::{Target, json};
+use crate::exit::{Exit, OUTAGE, warn};
+use crate::settings::Settings;
+
+pub(crate) async fn pause(
+    settings: &Settings,
+    target: &Target,
+    time: Duration,
+    force: bool,
+) -> Result<(), Exit> {
+    let mut change = Change::in_redis(settings, target, "pause").await?;
+    let result = begin(&mut change, time, force).await;
+    change.print(&result)?;
+    result
+}
+
+/// This harms nothing, so it needs no `--yes`.
+pub(crate) async fn resume(settings: &Settings, target: &Target) -> Result<(), Exit> {
+    let mut change = Change::in_redis(settings, target, "resume").await?;
+    let result = end(&mut change).await;
+    change.print(&result)?;
+    result
+}
+
+async fn begin(change: &mut Change, time: Duration, force: bool) -> Result<(), Exit> {
+    if !force {
+        change.require_known()?;
+    }
+    let (key, stopped) = (change.key.clone(), stopped(&change.lock));
+    change.confirm(&format!("pause {key}{stopped}"))?;
+    require_servers(&change.lock, "a pause")?;
+
+    let pause = change.tools.locks.pause(&change.lock.key, time).await?;
+    report_nodes(change, &pause);
+    let remaining = HumanDuration(pause.remaining.unwrap_or_default());
+    if let LockStatus::Paused {
+        remaining: earlier, ..
+    } = change.lock.status()
+        && pause.remaining <= earlier
+    {
+        return Err(nothing_done(&format!(
+            "{key} is already paused for another {remaining}; to shorten that, use `lockctl resume` first"
+        )));
+    }
+    change
+        .output
+        .add(&format!("{key}: paused for {remaining}{stopped}\n"));
+    Ok(())
+}
+
+async fn end(change: &mut Change) -> Result<(), Exit> {
+    let key = change.key.clone();
+    require_servers(&change.lock, "a pause")?;
+
+    let pause = change.tools.locks.resume(&change.lock.key).await?;
+    report_nodes(change, &pause);
+    if let Some(remaining) = pause.remaining.map(HumanDuration) {
+        let text = format!("{key}: resumed; it is free in {remaining}, when any lease has ended\n");
+        change.output.add(&text);
+        if change.lock.is_job {
+            let job = "If the job is due by then, it runs at once, unless its catch-up window has closed.\n";
+            change.output.text.push_str(job);
+        }
+    }
+
+    if !pause.failed_nodes.is_empty() {
+        let did = pause
+            .remaining
+            .map_or("has no pause for", |_| "has resumed");
+        let message = format!(
+            "a majority of the nodes {did} {key}, but a pause on the others can hold it again; repeat this command once they are back"
+        );
+        Err(Exit::new(OUTAGE, message))
+    } else if pause.remaining.is_none() {
+        Err(nothing_done(&format!("{key} is not paused")))
+    } else {
+        Ok(())
+    }
+}
+
+fn report_nodes(change: &mut Change, pause: &Pause) {
+    let value = &mut change.output.value;
+    value["failed_nodes"] = pause.failed_nodes.iter().map(|it| &*it.node).collect();
+    value["free_in_ms"] = pause.remaining.map(json::millis).into();
+    for node in &pause.failed_nodes {
+        warn(&format!("not changed: {node}"));
+    }
+}
 
 /// Names the run or the holder that a pause stops.
-pub(super) fn stopped(lock: &Inspection) -> String {
+fn stopped(lock: &Inspection) -> String {
     let LockStatus::Held { owner, .. } = lock.status() else {
         return String::new();
     };
@@ -21,47 +107,5 @@ pub(super) fn stopped(lock: &Inspection) -> String {
             format!(", which stops the run that {holder} started {age} ago")
         }
         _ => format!(", which stops its holder, {holder}"),
-    }
-}
-
-/// Pauses the lock for `time`, or resumes it if that is `None`.
-pub(super) async fn apply(
-    locks: &LockManager,
-    lock: &Inspection,
-    time: Option<Duration>,
-    output: &mut Output,
-) -> Result<(), Exit> {
-    require_servers(lock, "a pause")?;
-    let pause = match time {
-        Some(time) => locks.pause(&lock.key, time).await?,
-        None => locks.resume(&lock.key).await?,
-    };
-    output.value["failed_nodes"] = pause.failed_nodes.iter().map(|it| &*it.node).collect();
-    output.value["free_in_ms"] = json!(pause.remaining.map(json::millis));
-    for node in &pause.failed_nodes {
-        warn(&format!("not changed: {node}"));
-    }
-
-    let key = Escaped(lock.key.as_str());
-    let Some(remaining) = pause.remaining.map(HumanDuration) else {
-        return Err(nothing_done(&format!("{key} is not paused")));
-    };
-    output.add(&match time {
-        Some(_) => format!("{key}: paused for {remaining}{}\n", stopped(lock)),
-        None => format!("{key}: resumed; it is free in {remaining}, when any lease has ended\n"),
-    });
-    Ok(())
-}
-
-/// Warns that `release` does not end a pause, or that a job will start again.
-pub(super) fn advise_on_release(lock: &Inspection) {
-    let key = Escaped(lock.key.as_str());
-    if let LockStatus::Paused { .. } = lock.status() {
-        warn(&format!(
-            "{key} is paused; to end the pause, use `lockctl resume`"
-        ));
-    } else if lock.last_run.is_some() || !lock.runs.is_empty() {
-        let advice = "to keep it stopped, use `lockctl pause`";
-        warn(&format!("{key} is a job, which will start again; {advice}"));
     }
 }

@@ -86,6 +86,7 @@ async fn a_paused_job_runs_after_the_pause_is_ended() {
     let locks = service(&site, SystemTime::now() - DAY);
     let runbook = include_str!("../../../deploy/runbook.md");
     let section = runbook.split_once("## Pause a job").unwrap().1;
+    site.assert("lockctl run --key cron:invoices --tick 1 -- false", 1);
     site.assert(printed(section, "lockctl pause cron:invoices"), 0);
     assert!(
         invoices(&locks, Duration::ZERO)
@@ -97,6 +98,52 @@ async fn a_paused_job_runs_after_the_pause_is_ended() {
     let resume = printed(section, "lockctl resume cron:invoices");
     site.assert(&format!("LOCK_MAX_TTL=6s {resume}"), 0);
     invoices(&locks, 4 * DEADLINE).await.unwrap();
+}
+
+#[test]
+fn the_guides_commands_show_pause_and_resume_a_job() {
+    let site = Site::start(1);
+    site.assert("lockctl run --key cron:reports --tick 1 -- false", 1);
+
+    let guide = include_str!("../../../docs/guide/jobs.md");
+    for (command, output) in [
+        ("lockctl list", "1 failed run"),
+        ("lockctl pause", "paused for 2h"),
+        ("lockctl resume", "resumed"),
+    ] {
+        let (answer, _) = site.assert(printed(guide, command), 0);
+        assert!(answer.contains(output), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn after_a_harmful_run_only_the_cleared_and_the_unfinished_inner_jobs_run() {
+    let (site, postgres) = (Site::start(1), crate::database::with_receipts());
+    let locks = service(&site, SystemTime::now());
+    let bill_until = async |last: u32| {
+        let mut billed = Vec::new();
+        let outer = locks.lock("cron:invoices").wait(4 * DEADLINE).tick(1);
+        let unfinished = outer.run(async |_| {
+            for id in 6..=last {
+                let inner = locks.lock(format!("invoice:{id}")).tick(1);
+                drop(inner.run(async |_| billed.push(id)).await);
+            }
+            Err::<(), _>(())
+        });
+        unfinished.await.unwrap().unwrap_err();
+        billed
+    };
+    assert_eq!(bill_until(8).await, [6, 7, 8]);
+
+    let runbook = include_str!("../../../deploy/runbook.md");
+    let section = runbook.split_once("## Stop a harmful run").unwrap().1;
+    let database = format!("LOCK_DATABASE='{}'", postgres.url());
+    site.assert("lockctl pause cron:invoices --for 2h --yes", 0);
+    for command in ["lockctl rerun", "lockctl resume"] {
+        let (command, _) = printed(section, command).split_once('`').unwrap();
+        site.assert(&format!("{database} LOCK_MAX_TTL=6s {command}"), 0);
+    }
+    assert_eq!(bill_until(9).await, [7, 9]);
 }
 
 #[tokio::test]

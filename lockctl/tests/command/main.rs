@@ -11,6 +11,7 @@ mod descendants;
 mod faults;
 mod jobs;
 mod list;
+mod maintenance;
 mod pause;
 mod permits;
 mod recent_runs;

@@ -46,6 +46,7 @@ async fn it_stops_a_run_and_keeps_the_job_from_starting() {
 
     let (answer, _) = site.assert("lockctl resume k", 0);
     assert!(answer.contains("k: resumed; it is free in"), "{answer}");
+    assert!(answer.contains("it runs at once, unless"), "{answer}");
     assert!(site.json("inspect k", 0)["expires_in_ms"].as_u64() <= Some(60_000));
 }
 
@@ -54,7 +55,7 @@ fn it_refuses_what_cannot_work() {
     let site = Site::start(1);
     for line in [
         "lockctl pause k --yes",
-        "lockctl pause k --for 31d --yes",
+        "lockctl pause k --for 31d --yes --force",
         "lockctl pause k --for soon --yes",
         "LOCK_NODES=none lockctl pause k --for 1h --yes",
         "LOCK_NODES='memory()' lockctl pause k --for 1h --yes",
@@ -63,24 +64,71 @@ fn it_refuses_what_cannot_work() {
     }
     let (_, message) = site.assert("lockctl resume k --yes", 2);
     assert!(message.contains("k is not paused"), "{message}");
-    let (_, warning) = site.assert("lockctl pause mistyped --for 1h --yes", 0);
-    assert!(warning.contains("check the key"), "{warning}");
+}
+
+#[test]
+fn an_unknown_key_needs_force() {
+    let site = Site::start(1);
+    site.assert("lockctl run --key cleared --tick 1 -- true", 0);
+    site.assert("lockctl rerun cleared --yes", 0);
+    site.fleet.servers()[0].command::<()>(&["DEL", "{shop:cleared}:lock-runs"]);
+
+    let commands = ["rerun --now --yes", "pause --for 1h --yes"];
+    for command in commands {
+        let (_, message) = site.assert(&format!("lockctl {command} 'cl*'"), 2);
+        assert!(
+            message.contains("patterns are not expanded") && message.contains("--force"),
+            "{message}"
+        );
+        site.assert(&format!("lockctl {command} 'cl*' --force"), 0);
+        site.assert(&format!("lockctl {command} cleared"), 0);
+    }
+    site.assert("lockctl pause 'cl*' --for 2h --yes", 0);
+
+    site.fleet.servers()[0].kill();
+    for command in commands {
+        site.assert(&format!("lockctl {command} other"), 69);
+    }
+}
+
+#[test]
+fn a_shorter_pause_changes_nothing() {
+    let site = Site::start(3);
+    site.assert("lockctl pause k --for 7d --yes --force", 0);
+    let (_, message) = site.assert("lockctl pause k --for 2h --yes", 2);
+    assert!(
+        message.contains("for another 6d 23h") && message.contains("resume"),
+        "{message}"
+    );
+    assert!(site.json("inspect k", 0)["expires_in_ms"].as_u64() > Some(600_000_000));
+
+    // A longer pause that is left on a minority does not count.
+    for server in &site.fleet.servers()[1..] {
+        server.command::<()>(&["PEXPIRE", "shop:k", "60000"]);
+    }
+    let (answer, _) = site.assert("lockctl pause k --for 2h --yes", 0);
+    assert!(answer.contains("k: paused for 2h"), "{answer}");
 }
 
 #[test]
 fn both_commands_name_the_nodes_that_they_missed() {
     let site = Site::start(3);
-    site.assert("$RUN -- true", 0);
+    site.assert("$RUN --tick 1 -- true", 0);
     let [first, second, _] = site.fleet.servers() else {
         unreachable!()
     };
-    for (server, status) in [(first, 0), (second, 69)] {
+    for (server, has_majority) in [(first, true), (second, false)] {
         server.kill();
-        for command in ["pause k --for 1h --yes", "resume k"] {
+        let (_, message) = site.assert("lockctl resume mistyped", 69);
+        assert!(!message.contains("has resumed"), "{message}");
+        let pause_status = if has_majority { 0 } else { 69 };
+        for (command, status) in [("pause k --for 1h --yes", pause_status), ("resume k", 69)] {
             let (_, message) = site.assert(&format!("lockctl {command}"), status);
             assert!(message.contains(&*server.name()), "{message}");
+            let says_to_repeat = message.contains("once they are back");
+            assert_eq!(says_to_repeat, has_majority && status == 69, "{message}");
             let missed = site.json(command, status)["failed_nodes"].to_string();
-            assert_eq!(missed.contains(&*server.name()), status == 0, "{missed}");
+            assert_eq!(missed.contains(&*server.name()), has_majority, "{missed}");
         }
     }
 }

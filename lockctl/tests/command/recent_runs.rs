@@ -69,13 +69,20 @@ fn the_delay_after_crashes_is_shown() {
     let site = Site::start(1);
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let runs = (0..5).map(|id| format!("1 {id:032} - {now} {now} - running web"));
-    let runs = runs.collect::<Vec<_>>().join("\n");
+    let runs = format!(
+        "1 @scheduled 1 {now}\n{}",
+        runs.collect::<Vec<_>>().join("\n")
+    );
     site.fleet.servers()[0].command::<()>(&["SET", "{shop:k}:lock-runs", &runs, "EX", "3600"]);
 
     for command in ["lockctl list", "lockctl inspect k"] {
         let (text, _) = site.assert(command, 0);
         assert!(text.contains("`repeat` may run it again in 1"), "{text}");
     }
-    let delay = site.json("inspect k", 0)["delay_ms"].as_u64().unwrap();
+    let lock = site.json("inspect k", 0);
+    for field in ["job", "scheduled", "overdue"] {
+        assert_eq!(lock[field], true, "{field}");
+    }
+    let delay = lock["delay_ms"].as_u64().unwrap();
     assert!((600_000..=960_000).contains(&delay), "{delay}");
 }

@@ -11,12 +11,11 @@ async fn it_starts_a_job_long_after_its_due_time() {
     site.assert("LOCK_NODES='memory()' lockctl rerun k --now --yes", 64);
     site.assert("lockctl rerun k --now", 2);
     assert!(site.json("inspect k", 0)["run_requested_ms"].is_null());
-    let (answer, warning) = site.assert("lockctl rerun k --now --yes", 0);
+    let (answer, _) = site.assert("lockctl rerun k --now --yes --force", 0);
     assert!(
         answer.contains("If a replica") && answer.contains("lockctl inspect"),
         "{answer}"
     );
-    assert!(warning.contains("check the key"), "{warning}");
     assert!(
         site.assert("lockctl inspect k", 0)
             .0

@@ -1,17 +1,16 @@
-//! A job can stop early for a shutdown, and the log says how each run has ended.
+//! A job can stop early for a shutdown, and the log says how that run has ended.
 
 use super::pods::*;
 use lock_runtime::{Lease, LockManager, LockRequest, Once, Repeat};
 use lock_tests::logs;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
-const GRACE: Duration = Duration::from_secs(25);
+pub(super) const GRACE: Duration = Duration::from_secs(25);
 
-fn nightly(locks: &LockManager) -> LockRequest<Once> {
+pub(super) fn nightly(locks: &LockManager) -> LockRequest<Once> {
     locks.lock("secret").name("mailing").cron("0 3 * * *")
 }
 
@@ -24,7 +23,7 @@ async fn process(lease: Arc<Lease>, items: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn repeat(locks: &LockManager, items: u32) -> Repeat {
+pub(super) fn repeat(locks: &LockManager, items: u32) -> Repeat {
     let job = nightly(locks);
     locks.repeat(move || {
         let run = job.clone().run(move |lease| process(lease, items));
@@ -34,7 +33,7 @@ fn repeat(locks: &LockManager, items: u32) -> Repeat {
 
 /// The lines that begin and end a run, and all warnings and errors.
 #[track_caller]
-fn assert_lines(expected: &[&[&str]]) {
+pub(super) fn assert_lines(expected: &[&[&str]]) {
     let log = logs::captured();
     let is_relevant = |line: &&str| {
         !line.contains("job scheduled")
@@ -48,7 +47,7 @@ fn assert_lines(expected: &[&[&str]]) {
     }
 }
 
-fn at_the_due_time() -> LockManager {
+pub(super) fn at_the_due_time() -> LockManager {
     logs::capture();
     set_clock(time("01 03:00"));
     pod()
@@ -168,79 +167,6 @@ async fn a_failure_before_the_shutdown_is_still_an_error() {
     sleep(SECOND * 3 / 2).await;
     locks.shutdown(GRACE).await;
     assert_lines(&[&["job started"], &["ERROR", "job failed", "no address"]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn dropping_repeat_during_a_run_advises_spawning_it() {
-    let locks = at_the_due_time();
-    timeout(SECOND * 5, repeat(&locks, 30)).await.unwrap_err();
-    assert_lines(&[&["job started"], &["WARN", "mailing", "spawn", "took=5s"]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn dropping_repeat_between_runs_logs_nothing() {
-    let locks = at_the_due_time();
-    timeout(MINUTE, repeat(&locks, 30)).await.unwrap_err();
-    assert_lines(&[&["job started"], &["job succeeded"]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn dropping_repeat_during_a_shutdown_gives_no_advice() {
-    let locks = at_the_due_time();
-    let job = nightly(&locks);
-    let repeating = spawn(locks.repeat(move || job.clone().run(|_| pending::<()>())));
-    sleep(SECOND).await;
-    tokio::join!(locks.shutdown(GRACE), async {
-        sleep(SECOND).await;
-        repeating.abort();
-    });
-    assert_lines(&[&["job started"], &["INFO", "stopped for a shutdown"]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_run_that_its_closure_cancels_is_a_failure_without_advice() {
-    let locks = at_the_due_time();
-    let job = nightly(&locks);
-    spawn(locks.repeat(move || timeout(SECOND, job.clone().run(|_| pending::<()>()))));
-    sleep(MINUTE).await;
-    assert_lines(&[&["job started"], &["ERROR", "job failed", "Elapsed"]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn each_run_of_a_job_that_a_closure_calls_twice_has_an_end() {
-    let locks = at_the_due_time();
-    let job = nightly(&locks);
-    spawn(locks.repeat(move || {
-        let job = job.clone();
-        async move {
-            drop(job.clone().run(async |_| Err::<(), ()>(())).await);
-            job.run(|_| work()).await
-        }
-    }));
-    sleep(MINUTE).await;
-    assert_lines(&[
-        &["job started"],
-        &["INFO", "without success", "failed"],
-        &["job started"],
-        &["job succeeded"],
-    ]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_run_outside_repeat_logs_how_it_ended() {
-    let locks = at_the_due_time();
-    let job = nightly(&locks);
-    drop(job.clone().run(async |_| Err::<(), ()>(())).await);
-    drop(timeout(SECOND, job.clone().run(|_| pending::<()>())).await);
-    PANICS.set(1);
-    spawn(job.clone().run(|_| work())).await.unwrap_err();
-    drop(job.max_hold(MINUTE).run(|_| pending::<()>()).await);
-    let ends = logged("job ended without success");
-    assert_eq!(logged("job started").len(), 4);
-    assert_eq!(ends.len(), 4, "{ends:#?}");
-    for (line, outcome) in ends.iter().zip(["failed", "cancelled", "panicked", "lost"]) {
-        assert!(line.starts_with("INFO") && line.contains(outcome), "{line}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -96,7 +96,7 @@ async fn a_lone_replica_runs_its_job_again_after_each_pause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_outlasts_any_lease_and_sets_a_new_end() {
+async fn a_pause_outlasts_any_lease_and_only_resume_shortens_it() {
     let locks = LockManager::in_memory();
     let paused_for = async |time| locks.pause("k", time).await.unwrap().remaining;
     assert_eq!(paused_for(HOUR).await, Some(HOUR));
@@ -113,6 +113,8 @@ async fn a_pause_outlasts_any_lease_and_sets_a_new_end() {
     let shown = locks.list("k", 9).await.unwrap().to_string();
     assert!(shown.contains("paused  1h"), "{shown}");
 
+    assert_eq!(paused_for(Duration::ZERO).await, Some(HOUR));
+    sleep(HOUR + SECOND).await;
     assert_eq!(paused_for(Duration::ZERO).await, Some(MAX_TTL));
     sleep(TTL).await;
     let resumed = locks.resume("k").await.unwrap();
@@ -363,6 +365,42 @@ async fn the_pause_of_a_function_that_continues_does_not_excuse_a_failing_job() 
     assert_eq!(runs.load(SeqCst), 1);
     assert!(logs::captured().contains("job failed"));
     assert_outcomes(&locks, &[RunOutcome::Failed]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_sleeps_through_a_pause() {
+    for is_leader in [false, true] {
+        let (locks, bodies) = (LockManager::in_memory(), Arc::default());
+        locks.pause("job", HOUR).await.unwrap();
+        start(&locks, is_leader, TTL, &bodies);
+        sleep(HOUR.saturating_sub(SECOND)).await;
+        assert_eq!(bodies.counts(), (0, 0));
+        assert!(locks.stats().busy <= 61, "{:?}", locks.stats());
+        sleep(2 * SECOND).await;
+        assert_eq!(bodies.counts(), (1, 1));
+    }
+}
+
+/// Each node has the pause once, so one round has it on the node that the standby watches.
+#[tokio::test]
+async fn a_pause_that_is_left_on_one_node_does_not_slow_a_failover() {
+    let fleet = Fleet::start(3);
+    for server in fleet.servers() {
+        server.command::<()>(&["SET", "job", PAUSE, "EX", "59"]);
+        let holder = fleet.patient_manager().await;
+        let lease = holder.lock("job").ttl(MAX_TTL).wait(DEADLINE).acquire();
+        let lease = lease.await.unwrap();
+
+        let (standby, bodies) = (fleet.patient_manager().await, Arc::default());
+        start(&standby, true, TTL, &bodies);
+        eventually(DEADLINE, "it stands by", || fleet.nodes_with_waiters() > 0).await;
+        lease.release().await.unwrap();
+        eventually(DEADLINE, "it takes over", || bodies.counts() == (1, 1)).await;
+
+        standby.shutdown(DEADLINE).await;
+        server.command::<()>(&["DEL", "job"]);
+        fleet.assert_no_waiters().await;
+    }
 }
 
 mod stress {

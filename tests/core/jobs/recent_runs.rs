@@ -99,6 +99,11 @@ async fn each_outcome_appears(replicas: [LockManager; 3]) {
     assert!(listed.contains("lost its lock; running for"), "{listed}");
     cancelled.abort();
     check(Stopped).await;
+    let listed = row(one).await;
+    assert!(
+        listed.contains("; 4 failed runs,") && listed.contains("was stopped"),
+        "{listed}"
+    );
 
     job(three, 1).run(async |_| ()).await.unwrap();
     check(Succeeded).await;
@@ -137,6 +142,15 @@ async fn each_outcome_appears_on_five_nodes() {
 async fn each_outcome_appears_in_memory() {
     let locks = LockManager::in_memory();
     each_outcome_appears([locks.clone(), locks.clone(), locks]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_lock_around_a_job_is_its_outcome() {
+    let locks = LockManager::in_memory();
+    let outer = locks.lock("outer").max_hold(TTL);
+    let hanging = outer.run(|_| job(&locks, 1).run(|_| pending::<()>()));
+    hanging.await.unwrap_err();
+    assert_outcomes(&locks, &[ExceededMaxHold]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -272,6 +286,99 @@ async fn runs_have_the_order_of_the_nodes_whatever_their_clocks() {
     let runs = locks.inspect("job").await.unwrap().runs;
     let ticks: Vec<_> = runs.iter().filter_map(|run| run.tick).collect();
     assert_eq!(ticks, [4, 3, 2, 1]);
+}
+
+#[tokio::test]
+async fn a_failure_is_listed_after_its_success_whatever_the_clocks() {
+    let fleet = listable(1);
+    let with_clock = |clock: fn() -> std::time::SystemTime| {
+        let builder = lock_tests::patient_builder().nodes(&fleet.lock_nodes());
+        builder.wall_clock(clock).build().unwrap()
+    };
+    let ahead = with_clock(|| std::time::SystemTime::now() + HOUR);
+    let behind = with_clock(|| std::time::SystemTime::now() - HOUR);
+    let locks = fleet.patient_manager().await;
+
+    fail(&ahead, 1).await;
+    assert_outcomes(&locks, &[Failed]).await;
+    job(&locks, 1).run(async |_| ()).await.unwrap();
+    assert_outcomes(&locks, &[Succeeded, Failed]).await;
+    assert!(!row(&locks).await.contains("failed"));
+    fail(&behind, 2).await;
+    assert_outcomes(&locks, &[Failed, Succeeded, Failed]).await;
+    assert!(row(&locks).await.contains("; 1 failed run,"));
+}
+
+#[tokio::test]
+async fn a_success_whose_end_was_lost_stays_one_after_the_next_run_or_a_clearing() {
+    for clears in [false, true] {
+        let fleet = listable(1);
+        let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+        job(&locks, 1).run(async |_| ()).await.unwrap();
+        wait_for_success(server).await;
+        let without_end = server.get(KEY).unwrap().replace("succeeded", "running");
+        server.command::<()>(&["SET", KEY, &without_end, "KEEPTTL"]);
+        assert_eq!(outcomes(&locks).await, [Succeeded]);
+
+        if clears {
+            locks.clear_last_run("job").await.unwrap();
+        } else {
+            job(&locks, 2).run(async |_| ()).await.unwrap();
+        }
+        assert_outcomes(&locks, &[Succeeded; 2][usize::from(clears)..]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_full_server_records_the_end_of_a_run() {
+    let fleet = listable(1);
+    let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+    let failed = job(&locks, 1).run(async |_| {
+        eventually(DEADLINE, "the start is written", || server.exists(KEY)).await;
+        server.set_config("maxmemory", "1");
+        Err::<(), _>(())
+    });
+    failed.await.unwrap().unwrap_err();
+    assert_outcomes(&locks, &[Failed]).await;
+}
+
+/// The reader is slow, so that runs start and end between its requests.
+#[tokio::test]
+async fn a_healthy_run_never_looks_unfinished() {
+    let fleet = listable(1).behind_proxies();
+    let reader = fleet.patient_manager().await;
+    let delay = Duration::from_millis(20);
+    fleet.proxies()[0].set(lock_tests::Mode::Delay {
+        requests: delay,
+        answers: delay,
+    });
+    let locks = lock_tests::patient_builder().node(fleet.servers()[0].url());
+    let locks = locks.build().unwrap();
+
+    let work = async {
+        for tick in 1..u64::MAX {
+            job(&locks, tick)
+                .run(|_| tokio::time::sleep(delay))
+                .await
+                .unwrap();
+        }
+    };
+    let read = async {
+        let mut seen = 0;
+        while seen < 60 {
+            let listing = reader.list("job", 1).await.unwrap();
+            let runs = listing.locks.iter().flat_map(|lock| &lock.runs);
+            assert!(
+                runs.clone().all(|run| run.outcome != DidNotFinish),
+                "{listing}"
+            );
+            seen += runs.count();
+        }
+    };
+    tokio::select! {
+        () = work => unreachable!(),
+        () = read => {}
+    }
 }
 
 #[tokio::test]

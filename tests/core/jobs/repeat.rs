@@ -205,12 +205,12 @@ async fn it_reads_the_last_run_and_then_only_asks_for_requests_while_no_job_is_d
     server.reset_command_stats();
     spawn(nightly(&locks));
     eventually(DEADLINE, "it has started", || {
-        !logged("job scheduled").is_empty()
+        !logged("job scheduled").is_empty() && !server.keys("*:lock-runs").is_empty()
     })
     .await;
-    // The lock, the four keys next to it, and the requests for runs.
+    // The lock, the four keys next to it, the recent runs, and the requests for runs.
     let sent = server.command_stats();
-    assert_matches!(sent.get("pttl"), Some(5..=6), "{sent:?}");
+    assert_matches!(sent.get("pttl"), Some(6..=7), "{sent:?}");
     server.reset_command_stats();
     stays(SECOND / 2, "no key of the job is read or written", || {
         let sent = server.command_stats();

@@ -220,11 +220,15 @@ mod slow {
             spawn(locks.repeat(move || job.clone().run(|_| work())));
         }
         eventually(6 * DEADLINE, "all jobs are idle", || {
-            logged("job scheduled").len() == 1000
+            logged("job scheduled").len() == 1000 && server.keys("*:lock-runs").len() == 1000
         })
         .await;
         let at_start = server.command_stats();
-        assert!(at_start.values().sum::<u64>() < 11 * 1000, "{at_start:?}");
+        let commands = at_start.iter().filter(|(name, _)| *name != "keys");
+        assert!(
+            commands.map(|(_, calls)| calls).sum::<u64>() < 15 * 1000,
+            "{at_start:?}"
+        );
         server.reset_command_stats();
         let began = std::time::Instant::now();
         let commands = || {

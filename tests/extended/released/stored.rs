@@ -301,6 +301,31 @@ async fn a_request_for_a_run_and_the_record_of_a_cron_job_are_read() {
     );
 }
 
+/// Format 13.
+#[tokio::test]
+async fn the_headers_of_recent_runs_are_read() {
+    let run = "1 5e250627c4bb454ab05a377e81d7ec0c 5 - 1767225600318 20 failed web-1 pid 7";
+    let fleet = Fleet::start(1);
+    let locks = fleet.patient_manager().await;
+    for (header, is_scheduled) in [
+        ("1 @scheduled 17 1767225660000", true),
+        ("1 @after -", false),
+    ] {
+        store(
+            &fleet,
+            "{job}:lock-runs",
+            &format!("{header}\n{run}"),
+            DAY_MS,
+        );
+        let lock = locks.inspect("job").await.unwrap();
+        assert_eq!(
+            (lock.is_scheduled, lock.is_overdue),
+            (is_scheduled, is_scheduled)
+        );
+        assert_eq!(lock.runs.len(), 1);
+    }
+}
+
 /// Format 11, and the pause.
 #[tokio::test]
 async fn recent_runs_and_a_pause_are_read_and_continued() {

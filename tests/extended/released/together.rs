@@ -155,6 +155,42 @@ async fn neither_version_starts_a_job_during_a_pause() {
 }
 
 #[tokio::test]
+async fn each_version_lists_the_runs_of_the_other_in_a_job_that_was_announced() {
+    let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
+    let locks = fleet.patient_manager().await;
+    let old = |arguments: &str| {
+        let mut command = Command::new(released("lockctl"));
+        command.args(arguments.split(' ')).envs([
+            ("LOCK_NODES", &*fleet.lock_nodes()),
+            ("LOCK_ACCEPT", "no-prefix"),
+            ("LOCK_NODE_TIMEOUT_MS", "5000"),
+        ]);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    let job = locks.lock("job").cron("0 0 29 2 *");
+    let job = job.catch_up(Duration::from_secs(1));
+    tokio::spawn(locks.repeat(move || job.clone().run(async |_| ())));
+    let runs = || fleet.servers()[0].get("{job}:lock-runs");
+    eventually(DEADLINE, "it is announced", runs).await;
+    assert_eq!(old("list job"), "");
+
+    old("run --key job --tick 1 --wait 1m -- false");
+    let failed = locks.lock("job").wait(DEADLINE).tick(1);
+    failed
+        .run(async |_| Err::<(), _>(()))
+        .await
+        .unwrap()
+        .unwrap_err();
+    eventually(DEADLINE, "both are listed", || {
+        old("list job").contains("2 failed runs")
+    })
+    .await;
+    let listing = locks.list("job", 1).await.unwrap();
+    assert!(listing.to_string().contains("2 failed runs"), "{listing}");
+    assert!(listing.locks[0].is_scheduled);
+}
+
+#[tokio::test]
 async fn each_version_returns_and_clears_the_results_of_the_other() {
     let fleet = Fleet::start(3);
     let locks = fleet.patient_manager().await;

@@ -4,6 +4,7 @@
 
 mod finding;
 mod findings;
+pub mod names;
 mod report;
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use lock_tests::logs;
 use tokio::time::{Instant, sleep};
 
-use crate::node::{Run, RunOutcome};
+use crate::node::{Run, RunOutcome, RunsUpdate};
 use crate::{LockManager, LockRequest, Once};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,7 +46,12 @@ impl Site {
             outcome,
         };
         let quorum = &self.locks.inner.quorum;
-        quorum.add_run(&"job".into(), &run, DAY, ());
+        let update = RunsUpdate {
+            run: Some(run),
+            ttl: DAY,
+            ..RunsUpdate::default()
+        };
+        quorum.update_runs(&"job".into(), &update, ());
     }
 
     fn crash(&self, times: usize) {

@@ -44,12 +44,12 @@ pub(crate) fn id(plan: &Plan) -> JobId {
 /// Keeps a failed job from being retried too early when the closure is called for another job. `until` applies only
 /// while the job's schedule equals `schedule`.
 #[derive(Clone, Copy)]
-pub(crate) struct Pause {
+pub(crate) struct RetryDelay {
     pub(crate) schedule: Schedule,
     pub(crate) until: Instant,
     /// Before this instant, the job does not run even for a later due time, so that another replica can take over.
     pub(crate) takeover: Instant,
-    /// Whether the next call skips the job even if the pause has expired, so that the call reaches the later jobs.
+    /// Whether the next call skips the job even if the delay is over, so that the call reaches the later jobs.
     pub(crate) forces_skip: bool,
     /// The end of the catch-up window or period in which the job has failed. Until then, a run is a retry.
     pub(crate) retries_until: Option<Instant>,
@@ -121,7 +121,7 @@ impl InvalidKeys {
 
 /// Collects the job reports during one call of a `repeat` closure.
 pub(crate) struct Reports {
-    pauses: HashMap<JobId, Pause>,
+    retry_delays: HashMap<JobId, RetryDelay>,
     crash_delays: HashMap<JobId, CrashDelay>,
     by_job: Mutex<HashMap<JobId, JobReport>>,
     invalid: OnceLock<LockError>,
@@ -136,13 +136,13 @@ impl Reports {
     /// invalid, or if the manager's runtime has no timer.
     pub(crate) async fn collect<T>(
         manager: &ManagerInner,
-        pauses: HashMap<JobId, Pause>,
+        retry_delays: HashMap<JobId, RetryDelay>,
         crash_delays: HashMap<JobId, CrashDelay>,
         invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
     ) -> Result<(T, HashMap<JobId, JobReport>), LockError> {
         let reports = Arc::new(Self {
-            pauses,
+            retry_delays,
             crash_delays,
             by_job: Mutex::default(),
             invalid: OnceLock::new(),
@@ -158,7 +158,7 @@ impl Reports {
             output
         };
         let tasks = async { drop(timeout(LATE_TASK_TIMEOUT, reports.tasks.closed()).await) };
-        manager.acquirer.pause(tasks).await?;
+        manager.acquirer.idle(tasks).await?;
         if let Some(error) = reports.invalid.get() {
             return Err(error.clone());
         }
@@ -209,15 +209,19 @@ impl Reports {
         Err(error)
     }
 
-    /// Returns the time left in the job's pause, or `None` if the job may run.
-    pub(in crate::jobs) fn remaining_pause(&self, plan: &Plan, now: Instant) -> Option<Duration> {
-        let pause = self.pauses.get(&id(plan))?;
-        let until = if plan.schedule() == Some(pause.schedule) {
-            pause.until.max(pause.takeover)
+    /// Returns the time left in the job's retry delay, or `None` if the job may run.
+    pub(in crate::jobs) fn remaining_retry_delay(
+        &self,
+        plan: &Plan,
+        now: Instant,
+    ) -> Option<Duration> {
+        let retry_delay = self.retry_delays.get(&id(plan))?;
+        let until = if plan.schedule() == Some(retry_delay.schedule) {
+            retry_delay.until.max(retry_delay.takeover)
         } else {
-            pause.takeover
+            retry_delay.takeover
         };
-        (pause.forces_skip || now < until).then(|| until.saturating_duration_since(now))
+        (retry_delay.forces_skip || now < until).then(|| until.saturating_duration_since(now))
     }
 
     /// Returns the last delay that `repeat` has found for the job, which may be over.
@@ -226,9 +230,9 @@ impl Reports {
     }
 
     fn is_retry(&self, plan: &Plan, now: Instant) -> bool {
-        self.pauses.get(&id(plan)).is_some_and(|pause| {
-            plan.schedule() == Some(pause.schedule)
-                && pause.retries_until.is_some_and(|end| now < end)
+        self.retry_delays.get(&id(plan)).is_some_and(|retry_delay| {
+            plan.schedule() == Some(retry_delay.schedule)
+                && retry_delay.retries_until.is_some_and(|end| now < end)
         })
     }
 

@@ -36,7 +36,7 @@ impl AffectedCall {
 }
 
 impl DatabaseOutage {
-    /// Adjusts the jobs' pauses after a call. Returns whether to call again at once, so that later jobs can overtake.
+    /// Adjusts the jobs' retry delays after a call. Returns whether to call again at once, so that later jobs can overtake.
     pub(super) fn update(
         &mut self,
         call: Option<AffectedCall>,
@@ -45,9 +45,10 @@ impl DatabaseOutage {
     ) -> bool {
         self.update_grace_period(call, planners);
         if self.grace_end.is_some_and(|end| now < end) {
-            // Without its pause, the failing job is retried instead of skipped, which keeps the jobs in order.
+            // Without its retry delay, the failing job is retried instead of skipped, which keeps the jobs in order.
             for plan in planners.values_mut() {
-                plan.pause.take_if(|pause| pause.forces_skip);
+                plan.retry_delay
+                    .take_if(|retry_delay| retry_delay.forces_skip);
             }
             self.reached_jobs = 0;
             return false;
@@ -60,8 +61,11 @@ impl DatabaseOutage {
 
         // No job is left to overtake, so the failing jobs are no longer skipped on their behalf.
         self.reached_jobs = 0;
-        for pause in planners.values_mut().filter_map(|it| it.pause.as_mut()) {
-            pause.forces_skip = false;
+        for retry_delay in planners
+            .values_mut()
+            .filter_map(|it| it.retry_delay.as_mut())
+        {
+            retry_delay.forces_skip = false;
         }
         false
     }

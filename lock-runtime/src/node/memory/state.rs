@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::is_tombstone_of;
 use crate::node::{
-    Answer, Fence, ForceReleaseRequest, Holder, LockOwner, MAX_RUNS, NodeError, Ownership,
-    PauseChange, Record, Run, StoredMark, StoredRecord, StoredResult,
+    Answer, Fence, ForceReleaseRequest, Holder, LockOwner, NodeError, Ownership, PauseChange,
+    Record, RunList, RunsUpdate, StoredMark, StoredRecord, StoredResult, Text,
 };
 use crate::token::{FORCED, PAUSE};
 use crate::util::time;
@@ -30,6 +30,14 @@ impl State {
         Some(Holder {
             owner: owner.clone(),
             remaining: Some(expires.saturating_duration_since(Instant::now())),
+        })
+    }
+
+    pub(super) fn text(&self, key: &Arc<str>) -> Option<Text> {
+        let (value, expires) = self.locks.by_key.get(key)?;
+        Some(Text {
+            bytes: value.0.to_vec(),
+            remaining: expires.saturating_duration_since(Instant::now()),
         })
     }
 
@@ -75,8 +83,7 @@ impl State {
         let is_paused = self.locks.get(key).is_some_and(LockOwner::is_pause);
         let left = self.holder(key).and_then(|it| it.remaining);
         let time = match (change, is_paused) {
-            (PauseChange::Set, true) => time,
-            (PauseChange::Set, false) => time.max(left.unwrap_or_default()),
+            (PauseChange::Set, _) => time.max(left.unwrap_or_default()),
             (PauseChange::Shorten, true) => time.min(left.unwrap_or_default()),
             (PauseChange::Shorten, false) => return Ok(self.holder(key)),
         };
@@ -84,23 +91,22 @@ impl State {
         Ok(self.holder(key))
     }
 
-    pub(super) fn add_run(
+    pub(super) fn update_runs(
         &mut self,
         key: &Arc<str>,
-        run: &Run,
-        ttl: Duration,
+        update: &RunsUpdate,
     ) -> Result<(), NodeError> {
-        let mut runs = self
-            .locks
-            .get(key)
-            .map_or_default(|it| Run::read_all(&it.0));
-        match runs.iter_mut().find(|it| it.owner == run.owner) {
-            Some(known) if run.has_ended() => known.clone_from(run),
-            Some(_) => {}
-            None => runs.push(run.clone()),
+        let stored = self.text(key);
+        let mut list = stored
+            .as_ref()
+            .map_or_default(|it| RunList::read(&it.bytes));
+        list.apply(update);
+
+        let text = list.text();
+        if text.is_empty() {
+            return Ok(());
         }
-        let kept = runs.iter().skip(runs.len().saturating_sub(MAX_RUNS));
-        let text = kept.map(Run::line).collect::<Vec<_>>().join("\n");
+        let ttl = update.ttl.max(stored.map_or_default(|it| it.remaining));
         self.locks.set(key, LockOwner(text.as_bytes().into()), ttl)
     }
 

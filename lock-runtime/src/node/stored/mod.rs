@@ -2,6 +2,7 @@
 
 pub(super) mod record;
 pub(super) mod result;
+pub(super) mod run_list;
 pub(super) mod runs;
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! A job's recent runs, which are stored format 11. They are for operators, and for the delay after
 //! [crashes](crate::quorum::Crashes), which is the only decision that depends on them.
 //!
-//! The value has one line for each run, with the oldest first:
+//! After its optional [header](super::run_list), the value has one line for each run, with the oldest first:
 //!
 //! ```text
 //! 1 <id> <tick> <due> <start> <duration> <outcome> <label>
@@ -13,6 +13,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::error::LastRun;
 use crate::token::LockOwner;
 use crate::util::wall_clock::span;
 
@@ -32,7 +33,7 @@ pub enum RunOutcome {
     Panicked,
     /// The run was cancelled because it exceeded `max_hold`.
     ExceededMaxHold,
-    /// A shutdown, a pause or the caller stopped the run.
+    /// A shutdown, a pause or the caller stopped the run. That does not count as a failure.
     Stopped,
     /// The lock expired, or was taken from the run.
     LostLock,
@@ -81,10 +82,15 @@ pub struct Run {
     pub started: SystemTime,
     /// How long ago that was.
     pub age: Duration,
-    /// How long the run took. `None` if it is running or did not finish.
+    /// How long the run took. `None` if it has recorded no end.
     pub duration: Option<Duration>,
     /// How the run ended. Its error is only in the holder's log.
     pub outcome: RunOutcome,
+}
+
+/// Returns the part of an owner token that identifies its run.
+pub(crate) fn run_id(owner: &LockOwner) -> String {
+    format!("{:.32}", owner.to_string())
 }
 
 impl Run {
@@ -96,8 +102,8 @@ impl Run {
         let text = |number: Option<u128>| number.map_or("-".to_owned(), |it| it.to_string());
         let unix = |time| span(UNIX_EPOCH, time).as_millis();
         format!(
-            "1 {:.32} {} {} {} {} {} {}",
-            self.owner.to_string(),
+            "1 {} {} {} {} {} {} {}",
+            run_id(&self.owner),
             text(self.tick.map(u128::from)),
             text(self.due.map(unix)),
             unix(self.started),
@@ -133,9 +139,25 @@ impl Run {
             let copies = nodes
                 .iter_mut()
                 .flat_map(|runs| runs.extract_if(.., |it| it.owner == owner));
-            merged.extend(copies.max_by_key(Self::has_ended));
+            merged.extend(copies.max_by_key(|it| (it.has_ended(), it.duration)));
         }
         merged
+    }
+
+    /// Returns the first of `runs`, which began after the last success. Clocks are compared only if that run is not among
+    /// them.
+    pub(crate) fn since_success<'a>(
+        runs: &'a [Self],
+        success: Option<&LastRun>,
+        now: SystemTime,
+    ) -> &'a [Self] {
+        let Some(success) = success else {
+            return runs;
+        };
+        let own = runs.iter().position(|run| run.owner == success.owner);
+        let is_earlier = |run: &Self| span(run.started, now) > success.age;
+        let end = own.or_else(|| runs.iter().position(is_earlier));
+        &runs[..end.unwrap_or(runs.len())]
     }
 
     fn read(line: &str) -> Option<Self> {

@@ -35,7 +35,7 @@ impl<'a> Crashes<'a> {
     ) -> Option<Self> {
         let is_unfinished =
             |run: &&Run| matches!(run.outcome, RunOutcome::Running | RunOutcome::DidNotFinish);
-        let since = since_success(runs, success, now);
+        let since = Run::since_success(runs, success, now);
         let count = since.iter().take_while(is_unfinished).count();
         let step = count.checked_sub(FREE_CRASHES + 1)?.min(DELAYS.len() - 1);
 
@@ -48,15 +48,4 @@ impl<'a> Crashes<'a> {
             left,
         })
     }
-}
-
-/// Returns the runs that began after the last success. Clocks are compared only if that run is not among them.
-fn since_success<'a>(runs: &'a [Run], success: Option<&LastRun>, now: SystemTime) -> &'a [Run] {
-    let Some(success) = success else {
-        return runs;
-    };
-    let own = runs.iter().position(|run| run.owner == success.owner);
-    let is_earlier = |run: &Run| span(run.started, now) > success.age;
-    let end = own.or_else(|| runs.iter().position(is_earlier));
-    &runs[..end.unwrap_or(runs.len())]
 }

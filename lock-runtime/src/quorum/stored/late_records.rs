@@ -74,7 +74,7 @@ impl Quorum {
 
     /// Stores the run's record. Returns true if a majority has it, or if it is superseded, cleared or expired.
     async fn store_run(self: &Arc<Self>, key: &LockKey, run: Run) -> bool {
-        let states = self.inspect(key).await;
+        let states = self.inspect(key, &[]).await;
         let states = states
             .iter()
             .flatten()

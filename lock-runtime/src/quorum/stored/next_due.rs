@@ -17,7 +17,7 @@ impl Quorum {
         let quorum = Arc::clone(self);
         let next_due = Tick::from(next).number.unwrap_or(0);
         self.context.runtime.spawn(async move {
-            let states = quorum.inspect(&key).await;
+            let states = quorum.inspect(&key, &[]).await;
             let records = states
                 .iter()
                 .flatten()

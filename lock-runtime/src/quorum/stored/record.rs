@@ -12,6 +12,7 @@
 //! A record is sent to all nodes, including those that did not grant the lock, and a delayed release never overwrites a
 //! newer record. [`job_round`](super::job_round) describes how a later caller finds it.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,7 +20,8 @@ use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{
-    EARLY_DIVISOR, Job, LockOwner, Lookup, Order, Record, RecordValidity, StoredRecord, StoredValue,
+    EARLY_DIVISOR, Header, Job, LockOwner, Lookup, Order, Record, RecordValidity, RunsUpdate,
+    StoredRecord, StoredValue,
 };
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
@@ -309,6 +311,9 @@ impl Quorum {
             retention: Duration::ZERO,
         };
         let mut grant = self.acquire_to_clear(key, Lookup::Job(job)).await?;
+        if let Some(last) = grant.last_run() {
+            self.confirm_success(key, last);
+        }
         grant.clear();
         let cleared = grant.release().confirmed().await;
         cleared.map_err(|unconfirmed| {
@@ -316,5 +321,20 @@ impl Quorum {
                 "too few lock nodes have confirmed that the last run is cleared; try again";
             LockError::no_quorum(key, reason, unconfirmed.votes)
         })
+    }
+
+    /// Marks the run of a record that is about to be cleared as a success, in case its end was not written. The header keeps
+    /// an inner job's earlier failures from showing again.
+    fn confirm_success(self: &Arc<Self>, key: &LockKey, last: &StoredRecord) {
+        let update = RunsUpdate {
+            success: Some(last.record.owner.clone()),
+            header: Some(Header::after(Some(&last.record.owner))),
+            ttl: last.left,
+            run: None,
+        };
+        self.context.lifecycle.unreported_runs.enter();
+        let context = Arc::clone(&self.context);
+        let awaited = DropGuard::new(context, |it| it.lifecycle.unreported_runs.leave());
+        self.update_runs(key, &update, awaited);
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
-use crate::node::{Holder, NodeError, RERUNS, RERUNS_LOCK};
+use crate::node::{NodeError, RERUNS, RERUNS_LOCK, Text};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy};
 use crate::util::time::between;
 
@@ -44,7 +44,7 @@ impl Quorum {
         let wire_key = self.reruns_key();
         let deadline = self.long_deadline();
         let values = self.ask_all(deadline, |node, _| {
-            node.holder(Arc::clone(&wire_key), deadline)
+            node.get(Arc::clone(&wire_key), deadline)
         });
         let values = self.require_majority(key, values.await)?;
         let mut reruns = Reruns::new();
@@ -138,9 +138,9 @@ impl Quorum {
 const NO_QUORUM_REASON: &str = "too few lock nodes have confirmed the request for a run; try again";
 
 /// Parses one node's rerun requests, skipping malformed and expired lines.
-fn parse_reruns(value: &Holder) -> impl Iterator<Item = (LockKey, Rerun)> {
-    let since_write = RERUN_TTL.saturating_sub(value.remaining.unwrap_or_default());
-    let text = str::from_utf8(value.owner.as_bytes()).unwrap_or_default();
+fn parse_reruns(value: &Text) -> impl Iterator<Item = (LockKey, Rerun)> {
+    let since_write = RERUN_TTL.saturating_sub(value.remaining);
+    let text = str::from_utf8(&value.bytes).unwrap_or_default();
     text.lines().take(MAX_REQUESTS).filter_map(move |line| {
         let mut words = line.split(' ');
         let id = words.next()?.parse().ok()?;

@@ -3,13 +3,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::ready;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::key::LockKey;
-use crate::node::{Holder, Node, Run, runs_key};
+use crate::node::{Node, NodeError, Run, RunList, RunsUpdate, Text, runs_key};
 use crate::quorum::Quorum;
 
 /// How many writes are sent at a time. It is small, because renewals queue on the same connections.
@@ -19,17 +18,17 @@ pub(in crate::quorum) const MAX_CONCURRENT_WRITES: usize = 64;
 pub(in crate::quorum) const MAX_QUEUED_WRITES: usize = 16_384;
 
 impl Quorum {
-    /// Sends a run to all nodes in the background, and drops `until_written` once a majority has stored it, so
+    /// Sends an update to all nodes in the background, and drops `until_written` once a majority has stored it, so
     /// that a silent node delays neither the later writes nor a shutdown.
-    pub(crate) fn add_run(
+    pub(crate) fn update_runs(
         self: &Arc<Self>,
         key: &LockKey,
-        run: &Run,
-        ttl: Duration,
+        update: &RunsUpdate,
         until_written: impl Send + 'static,
     ) {
         let key = Arc::from(runs_key(&key.prefixed(&self.context.prefix)));
-        let add = |node: Arc<dyn Node>| node.add_run(Arc::clone(&key), run, ttl, self.node_timeout);
+        let add =
+            |node: Arc<dyn Node>| node.update_runs(Arc::clone(&key), update, self.node_timeout);
         let mut writes: FuturesUnordered<_> = self.nodes.iter().map(Arc::clone).map(add).collect();
         let quorum = Arc::clone(self);
         self.context.runtime.spawn(async move {
@@ -43,18 +42,25 @@ impl Quorum {
         });
     }
 
-    /// Returns the job's recent runs, the newest first. Leaves out the nodes for which `skips` is true.
-    pub(crate) async fn runs(&self, key: &LockKey, skips: impl Fn(usize) -> bool) -> Vec<Run> {
+    /// Returns what each node has of the job's recent runs. That is nothing for the nodes for which `skips` is true.
+    pub(crate) async fn runs(
+        &self,
+        key: &LockKey,
+        skips: impl Fn(usize) -> bool,
+    ) -> Vec<Result<RunList, NodeError>> {
         let key = Arc::from(runs_key(&key.prefixed(&self.context.prefix)));
         let deadline = self.long_deadline();
         let values = self.ask_all(deadline, |node, position| {
             if skips(position) {
                 return Box::pin(ready(Ok(None)));
             }
-            node.holder(Arc::clone(&key), deadline)
+            node.get(Arc::clone(&key), deadline)
         });
-
-        merge(values.await.into_iter().flatten())
+        values
+            .await
+            .into_iter()
+            .map(|value| value.map(parse))
+            .collect()
     }
 
     /// Returns the job's recent runs as soon as a majority has responded, or `None` if none does within `node_timeout`.
@@ -62,22 +68,17 @@ impl Quorum {
         let key = Arc::from(runs_key(&key.prefixed(&self.context.prefix)));
         let read = async {
             let deadline = self.deadline();
-            let read =
-                |node: Arc<dyn Node>| deadline.limit(node.holder(Arc::clone(&key), deadline));
+            let read = |node: Arc<dyn Node>| deadline.limit(node.get(Arc::clone(&key), deadline));
             let reads: FuturesUnordered<_> = self.nodes.iter().cloned().map(read).collect();
             let values = reads.filter_map(|value| ready(value.ok()));
             values.take(self.majority()).collect::<Vec<_>>().await
         };
         let values = self.context.runtime.run(pin!(read)).await?;
-        (values.len() == self.majority()).then(|| merge(values))
+        let runs: Vec<_> = values.into_iter().map(|value| parse(value).runs).collect();
+        (runs.len() == self.majority()).then(|| Run::merge(runs))
     }
 }
 
-fn merge(values: impl IntoIterator<Item = Option<Holder>>) -> Vec<Run> {
-    let values = values.into_iter().flatten();
-    Run::merge(
-        values
-            .map(|it| Run::read_all(it.owner.as_bytes()))
-            .collect(),
-    )
+fn parse(value: Option<Text>) -> RunList {
+    value.map_or_default(|it| RunList::read(&it.bytes))
 }

@@ -72,7 +72,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
 
-    // The loop after a restore passes its arguments through a shell function.
+    // The loops pass their arguments through a shell function.
     let runbook = read(&repository("deploy/runbook.md")).replace(r#""$@"; }"#, "list --json");
     let lines = runbook.split("kubectl -n shop exec ").skip(1);
     let lines = lines.filter_map(|rest| rest.split(['\n', '`', '#']).next());
@@ -80,6 +80,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
     for (command, expected) in [
         ("env -u", "cron:invoices"),
         ("lockctl check", "5 of 5 nodes vote"),
+        ("-- lockctl list --json", "cron:invoices"),
         ("lockctl list", "payments-0"),
         ("inspect order", "payments-0"),
         ("cli info", "evicted_keys:"),

@@ -78,7 +78,7 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
-fn each_failed_run_has_its_pause_and_its_next_call() {
+fn each_failed_run_has_its_delay_and_its_next_call() {
     let start = Instant::now();
     let at = |millis| start + Duration::from_millis(millis);
     let window = CatchUpWindow {
@@ -101,12 +101,12 @@ fn each_failed_run_has_its_pause_and_its_next_call() {
             head_start: Duration::from_millis(300),
             wait_after: case.wait_after.map(Duration::from_millis),
         };
-        let (pause, wake) = failed.pause_and_wake();
+        let (retry_delay, wake) = failed.delay_and_wake();
 
         let name = case.name;
-        assert_eq!(pause.until, at(case.until), "{name}");
-        assert_eq!(pause.takeover, at(case.takeover), "{name}");
-        assert_eq!(pause.retries_until, Some(failed.end), "{name}");
+        assert_eq!(retry_delay.until, at(case.until), "{name}");
+        assert_eq!(retry_delay.takeover, at(case.takeover), "{name}");
+        assert_eq!(retry_delay.retries_until, Some(failed.end), "{name}");
         let expected = case.wake.map(at).map_or(Wake::Due(window.closes), Wake::At);
         assert_eq!(wake, expected, "{name}");
     }

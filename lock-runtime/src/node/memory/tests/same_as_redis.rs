@@ -15,7 +15,8 @@ use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
-    Content, Fence, Kind, Order, PauseChange, Record, RecordValidity, StoredRecord, StoredResult,
+    Content, Fence, Header, Kind, Order, PauseChange, Record, RecordValidity, Run, RunOutcome,
+    StoredRecord, StoredResult,
 };
 
 const KEY: &str = "k";
@@ -175,12 +176,15 @@ async fn step(
                 ask_if_missing(&*node, &NodeCommand::new(owner, action, deadline)).await;
             answer = Some(response);
         }
-        Request::Operator(pause, keep) => {
+        Request::Operator(Some(change), time) => {
+            let paused = Arc::clone(&node).pause(KEY.into(), change, time, deadline);
+            paused.await.expect("the node answers");
+        }
+        Request::Operator(None, keep) => {
             let request = ForceReleaseRequest {
                 key: KEY.into(),
                 keep,
                 refused: None,
-                pause,
                 deadline,
             };
             Arc::clone(&node)
@@ -277,6 +281,59 @@ fn both_answer_and_store_the_same() {
                 .get(KEY)
                 .map(|(_, end)| *end - Instant::now());
             prop_assert_eq!(own.map(rounded), ttl.map(rounded));
+        }
+        Ok(())
+    });
+    result.expect("no difference");
+}
+
+fn runs_update() -> impl Strategy<Value = RunsUpdate> {
+    let owner = |id: u8| LockOwner(format!("{id:032} web running {id}").as_bytes().into());
+    let outcomes = select(&[RunOutcome::Running, RunOutcome::Failed]);
+    let run = (0..14_u8, outcomes).prop_map(move |(id, outcome)| Run {
+        owner: owner(id),
+        tick: None,
+        due: None,
+        started: UNIX_EPOCH,
+        age: Duration::ZERO,
+        duration: None,
+        outcome,
+    });
+    let header = prop_oneof![
+        1 => (0..2_u64, hours()).prop_map(|(schedule, time)| Header::Scheduled { schedule, overdue: UNIX_EPOCH + time }),
+        9 => option::of(0..2_u8).prop_map(move |id| Header::after(id.map(owner).as_ref())),
+    ];
+    let success = option::of((0..14_u8).prop_map(owner));
+    let parts = (
+        option::weighted(0.9, run),
+        option::of(header),
+        success,
+        hours(),
+    );
+    parts.prop_map(|(run, header, success, ttl)| RunsUpdate {
+        run,
+        header,
+        success,
+        ttl,
+    })
+}
+
+#[test]
+fn both_store_the_same_runs() {
+    let (server, runtime, redis, mut runner) = start();
+    let result = runner.run(&vec(runs_update(), 1..30), |updates| {
+        server.flush();
+        let memory = Arc::new(MemoryNode::new());
+        for update in &updates {
+            let stored = async |node: Arc<dyn Node>| {
+                let updated = Arc::clone(&node).update_runs(KEY.into(), update, HOUR);
+                updated.await.expect("the node answers");
+                let text = node.get(KEY.into(), Deadline::within(HOUR)).await;
+                let text = text.expect("the node answers")?;
+                Some((String::from_utf8(text.bytes), rounded(text.remaining)))
+            };
+            let real = runtime.block_on(stored(redis.clone()));
+            prop_assert_eq!(runtime.block_on(stored(memory.clone())), real);
         }
         Ok(())
     });

@@ -10,7 +10,7 @@ use crate::node::redis::keys;
 use crate::node::redis::unexpected::not_redis;
 use crate::node::{
     Deadline, Holder, KeyState, LockOwner, NodeError, Record, StoredMark, StoredRecord,
-    StoredResult,
+    StoredResult, Text,
 };
 
 /// Reads a lock's holder, and whether the server that stores the lock is excluded from voting.
@@ -69,6 +69,24 @@ pub(in crate::node::redis) async fn all(
         result: result.flatten(),
         ..lock
     })
+}
+
+/// Reads the string under one of the library's internal keys.
+pub(in crate::node::redis) async fn text(
+    servers: &Servers,
+    key: &str,
+    deadline: Deadline,
+) -> Result<Option<Text>, NodeError> {
+    let mut route = servers.route(key, true);
+    let (_, answers) = route.send(&value_and_ttl(key), deadline).await?;
+    match &*answers.into_iter().collect::<Result<Vec<_>, _>>()? {
+        [Value::Nil, _] => Ok(None),
+        [Value::BulkString(bytes), Value::Int(millis)] => Ok(Some(Text {
+            bytes: bytes.clone(),
+            remaining: Duration::from_millis(u64::try_from(*millis).unwrap_or(0)),
+        })),
+        _ => Err(not_redis()),
+    }
 }
 
 fn value_and_ttl(key: &str) -> Pipeline {

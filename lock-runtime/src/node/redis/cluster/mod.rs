@@ -30,7 +30,7 @@ use super::keys::SLOTS;
 use super::managed_connection::ManagedConnection;
 use crate::node::connect_error::ConnectError;
 use crate::node::{Deadline, Health, NodeError, ShardId};
-use crate::telemetry::{RecentReasons, log, report};
+use crate::telemetry::{RecentReasons, log, report, targets};
 use crate::util::time::Backoff;
 use survey::ClusterView;
 use topology::MAX_SERVERS;
@@ -303,7 +303,7 @@ async fn refresh_loop(cluster: Weak<Cluster>, changed: Arc<Notify>) {
                     let cluster = Arc::clone(&cluster.config.name);
                     let reason = Arc::clone(&error.reason);
                     report(move || {
-                        log!(warn, %cluster, %reason, "lock cluster does not report its slots");
+                        log!(warn, target: targets::CLUSTER, %cluster, %reason, "lock cluster does not report its slots");
                     });
                 }
                 cluster.known.send_modify(|known| known.error = Some(error));

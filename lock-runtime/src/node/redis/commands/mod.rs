@@ -56,7 +56,6 @@ scripts! {
     ACQUIRE_FENCED = "acquire_fenced.lua" with "keys", "take";
     ACQUIRE_JOB = "acquire_job.lua" with "keys", "take", "record";
     ACQUIRE_RESULT = "acquire_result.lua" with "keys", "take", "result";
-    ADD_RUN = "add_run.lua";
     FORCE_RELEASE = "force_release.lua" with "keys";
     MARK = "mark.lua" with "keys", "result";
     NATIVE_RELEASE = "native_release.lua";
@@ -69,6 +68,7 @@ scripts! {
     RELEASE_RESULT = "release_result.lua" with "keys", "free", "result", "rewrite";
     RENEW = "renew.lua";
     UNMARK = "unmark.lua" with "keys";
+    UPDATE_RUNS = "update_runs.lua" with "keys";
 }
 
 /// The options for encoding a request, which can differ between servers and between attempts.

@@ -5,9 +5,8 @@ local lock_key, millis = KEYS[1], tonumber(ARGV[1])
 -- This fails for a value of another type, which is no lock and must stay.
 local owner = redis.call('GET', lock_key)
 if ARGV[2] ~= '1' then
-  -- A holder's lease can be longer than the `max_ttl` that the operator has configured.
-  local lease = owner ~= PAUSE and redis.call('PTTL', lock_key) or 0
-  force_set(lock_key, PAUSE, digits(math.max(millis, lease)))
+  -- An earlier pause or a holder's lease can be longer, even than the `max_ttl` that the operator has configured.
+  force_set(lock_key, PAUSE, digits(math.max(millis, redis.call('PTTL', lock_key))))
 elseif owner == PAUSE then
   local remaining = redis.call('PTTL', lock_key)
   if remaining < 0 or remaining > millis then

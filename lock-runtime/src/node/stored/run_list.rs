@@ -1,0 +1,135 @@
+//! The value that holds a job's [recent runs](super::runs), and its updates. Before the runs, it can have one header, which
+//! is stored format 13:
+//!
+//! ```text
+//! 1 @scheduled <hash of the schedule> <Unix time in milliseconds>
+//! 1 @after <id>
+//! ```
+//!
+//! Version 0.6 ignores the header, and drops it like a run once ten runs follow it. Each write therefore repeats it.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::runs::{MAX_RUNS, Run, RunOutcome, run_id};
+use crate::token::LockOwner;
+use crate::util::wall_clock::span;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Header {
+    /// `repeat` has scheduled the job. The header stays as it is until the schedule changes.
+    Scheduled {
+        schedule: u64,
+        /// When the job is overdue if it does not succeed with this schedule.
+        overdue: SystemTime,
+    },
+    /// The job stores only its runs without a success. They follow the success with this id, which is `-` for none.
+    After(String),
+}
+
+impl Header {
+    pub(crate) fn after(success: Option<&LockOwner>) -> Self {
+        Self::After(success.map_or_else(|| "-".to_owned(), run_id))
+    }
+
+    pub(crate) fn line(&self) -> String {
+        match self {
+            Self::Scheduled { schedule, overdue } => {
+                let overdue = span(UNIX_EPOCH, *overdue).as_millis();
+                format!("1 @scheduled {schedule} {overdue}")
+            }
+            Self::After(id) => format!("1 @after {id}"),
+        }
+    }
+
+    fn read(line: &str) -> Option<Self> {
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["1", "@scheduled", schedule, overdue] => Some(Self::Scheduled {
+                schedule: schedule.parse().ok()?,
+                overdue: UNIX_EPOCH.checked_add(Duration::from_millis(overdue.parse().ok()?))?,
+            }),
+            ["1", "@after", id] => Some(Self::After(id.to_owned())),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunsUpdate {
+    /// A run to add, or whose end to record.
+    pub(crate) run: Option<Run>,
+    pub(crate) header: Option<Header>,
+    /// The owner in the last-run record. That run has succeeded, even if its end was not written.
+    pub(crate) success: Option<LockOwner>,
+    /// The minimum TTL of the value.
+    pub(crate) ttl: Duration,
+}
+
+/// The recent runs of a job on one node, with the oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct RunList {
+    pub(crate) header: Option<Header>,
+    pub(crate) runs: Vec<Run>,
+}
+
+impl RunList {
+    pub(crate) fn read(value: &[u8]) -> Self {
+        let first_line = str::from_utf8(value).unwrap_or_default().lines().next();
+        Self {
+            header: first_line.and_then(Header::read),
+            runs: Run::read_all(value),
+        }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let header = self.header.iter().map(Header::line);
+        let lines: Vec<_> = header.chain(self.runs.iter().map(Run::line)).collect();
+        lines.join("\n")
+    }
+
+    /// Whether it has only runs without a success, all of which precede the success of `owner`.
+    pub(crate) fn precedes(&self, owner: &LockOwner) -> bool {
+        matches!(&self.header, Some(Header::After(id)) if *id != run_id(owner))
+            && self.runs.iter().all(|run| run.owner != *owner)
+    }
+
+    /// Does what `update_runs.lua` does on a server.
+    pub(crate) fn apply(&mut self, update: &RunsUpdate) {
+        use Header::{After, Scheduled};
+
+        let keeps_header = match (&self.header, &update.header) {
+            (Some(Scheduled { schedule: old, .. }), Some(Scheduled { schedule, .. })) => {
+                old == schedule
+            }
+            (Some(Scheduled { .. }), _) => true,
+            (Some(After(old)), Some(After(id))) if old != id => {
+                self.runs.clear();
+                false
+            }
+            // These runs precede a success that they do not include.
+            (None, Some(After(id)))
+                if id != "-" && self.runs.iter().all(|it| run_id(&it.owner) != *id) =>
+            {
+                self.runs.clear();
+                false
+            }
+            _ => false,
+        };
+        if !keeps_header {
+            self.header.clone_from(&update.header);
+        }
+
+        for run in &mut self.runs {
+            if !run.has_ended() && update.success.as_ref() == Some(&run.owner) {
+                run.outcome = RunOutcome::Succeeded;
+            }
+        }
+        if let Some(run) = &update.run {
+            match self.runs.iter_mut().find(|it| it.owner == run.owner) {
+                Some(known) if run.has_ended() => known.clone_from(run),
+                Some(_) => {}
+                None => self.runs.push(run.clone()),
+            }
+        }
+        self.runs.drain(..self.runs.len().saturating_sub(MAX_RUNS));
+    }
+}

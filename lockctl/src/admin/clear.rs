@@ -1,0 +1,108 @@
+//! `rerun` and `clear-result`, which clear the record of finished work.
+
+use std::time::Duration;
+
+use lock_runtime::__private::{Purpose, has_no_redis};
+use lock_runtime::admin::LockStatus;
+
+use super::change::{Change, is_in_memory, nothing_done, too_few_nodes};
+use super::{NO_DATABASE, Target, Tools};
+use crate::exit::{Exit, warn};
+use crate::settings::Settings;
+
+pub(crate) async fn rerun(settings: &Settings, target: &Target) -> Result<(), Exit> {
+    let mut change = begin(settings, target).await?;
+    let result = clear_last_run(&mut change).await;
+    end(change, result)
+}
+
+pub(crate) async fn clear_result(settings: &Settings, target: &Target) -> Result<(), Exit> {
+    let mut change = begin(settings, target).await?;
+    let result = clear_stored_result(&mut change).await;
+    end(change, result)
+}
+
+async fn begin(settings: &Settings, target: &Target) -> Result<Change, Exit> {
+    let tools = Tools::new(settings, Purpose::Repair).await?;
+    let lock = tools.inspect(&target.key).await?;
+    Ok(Change::new(settings, target, tools, lock))
+}
+
+fn end(mut change: Change, result: Result<(), Exit>) -> Result<(), Exit> {
+    change.print(&result)?;
+    if !change.tools.has_database() {
+        warn(NO_DATABASE);
+    }
+    result
+}
+
+async fn clear_last_run(change: &mut Change) -> Result<(), Exit> {
+    change.confirm(&format!("let the job {} run again", change.key))?;
+    require(change, change.lock.last_run.is_some(), "last run")?;
+
+    let only_in_database = change.tools.clear_last_run(&change.lock.key).await?;
+    report_cleared(change, only_in_database).await;
+    if lacks_redis(change) {
+        let advice = "A replica without Redis keeps its last run in memory, so restart all replicas first.\n";
+        change.output.text.push_str(advice);
+    }
+    Ok(())
+}
+
+async fn clear_stored_result(change: &mut Change) -> Result<(), Exit> {
+    change.confirm(&format!("clear the stored result of {}", change.key))?;
+    let exists = change.lock.result.is_some() || change.lock.doubt.is_some();
+    require(change, exists, "stored result")?;
+
+    let only_in_database = change.tools.clear_result(&change.lock.key).await?;
+    report_cleared(change, only_in_database).await;
+    Ok(())
+}
+
+/// Fails if there is nothing to clear.
+fn require(change: &Change, exists: bool, what: &str) -> Result<(), Exit> {
+    let Change { lock, key, .. } = change;
+    if exists || lock.receipt.is_some() || lock.nodes.iter().any(|node| node.is_unreadable) {
+        Ok(())
+    } else if lock.status() == LockStatus::Unknown {
+        Err(too_few_nodes(lock))
+    } else if change.tools.has_database() {
+        Err(nothing_done(&format!("{key} has no {what}")))
+    } else {
+        Err(nothing_done(&format!("{key} has no {what} in Redis")))
+    }
+}
+
+fn lacks_redis(change: &Change) -> bool {
+    has_no_redis(&change.tools.locks) || is_in_memory(&change.lock)
+}
+
+async fn report_cleared(change: &mut Change, only_in_database: bool) {
+    if only_in_database {
+        warn(
+            "only the database is cleared, and Redis may have its own record; clear again when Redis is back",
+        );
+    }
+    // Clearing acquires the lock, so let the release reach slow nodes before the process exits.
+    change.tools.locks.shutdown(Duration::ZERO).await;
+
+    let last_run = change.lock.last_run.as_ref();
+    let has_due_time = last_run.is_some_and(|run| run.due().is_some());
+    let limit = match (has_due_time, lacks_redis(change)) {
+        (false, _) => "",
+        (true, true) => "; with cron, only within catch_up after a due time",
+        (true, false) => {
+            "; with cron, only within catch_up (--catch-up) after a due time, or with `rerun --now`"
+        }
+    };
+    let unless = if change.tools.has_database() {
+        ""
+    } else {
+        ", unless a database has its receipt"
+    };
+    let text = format!(
+        "{}: runs again at the next call{unless}{limit}\n",
+        change.key
+    );
+    change.output.add(&text);
+}
