@@ -14,6 +14,7 @@ async fn import_changes() -> Result<(), LockError> {
     key = "cron:import-all",
     ttl = "30s",
     cron = "0 3 * * *",
+    catch_up = "3h",
     max_hold = "2h"
 )]
 async fn import_all() -> Result<(), LockError> {

@@ -2,31 +2,6 @@
 
 mod renamed;
 
-#[test]
-fn the_pages_print_these_recipes() {
-    let pages = concat!(
-        include_str!("../../../../docs/guide/jobs.md"),
-        include_str!("../../../../docs/guide/testing.md"),
-        include_str!("../../../../docs/recipes/billing.md"),
-        include_str!("../../../../docs/recipes/job-patterns.md"),
-        include_str!("../../../../docs/recipes/mailing.md"),
-    );
-    for recipe in [
-        include_str!("cron.rs"),
-        include_str!("scheduler.rs"),
-        include_str!("exclusive.rs"),
-        include_str!("leader.rs"),
-        include_str!("month.rs"),
-        include_str!("sequence.rs"),
-        include_str!("setting.rs"),
-        include_str!("../../../extended/docs/jobs/fortnight.rs"),
-        include_str!("../../../extended/docs/jobs/tenants.rs"),
-        include_str!("../../../extended/docs/jobs/mailing.rs"),
-    ] {
-        assert!(pages.contains(recipe), "{recipe}");
-    }
-}
-
 mod month {
     include!("month.rs");
 
@@ -283,5 +258,40 @@ mod sequence {
         stop(old).await;
         until("01 04:00").await;
         assert_eq!(begun(), ["01 03:00", "01 03:02", "01 03:12"]);
+    }
+}
+
+mod reports {
+    use crate::jobs::pods::*;
+    use std::cell::RefCell;
+    include!("reports.rs");
+
+    thread_local!(static SENT: RefCell<Vec<(u32, SystemTime)>> = RefCell::default());
+
+    async fn load_tenants() -> anyhow::Result<Vec<u32>> {
+        tokio::task::yield_now().await;
+        Ok(vec![1, 2, 3])
+    }
+
+    /// Tenant 2 fails until 03:10.
+    async fn send_report(tenant: u32, night: SystemTime) -> anyhow::Result<()> {
+        work().await;
+        let began = begun().pop().unwrap();
+        anyhow::ensure!(tenant != 2 || *began >= *"01 03:10");
+        SENT.with_borrow_mut(|sent| sent.push((tenant, night)));
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_tenant_gets_one_report_for_the_due_time_through_a_failure_and_a_rollout() {
+        let deploy = || start(|locks| tokio::spawn(locks.repeat(report_all)));
+        TAKES.set(SECOND * 10);
+        let old = deploy();
+        until("01 03:00").await;
+        tokio::time::sleep(SECOND * 5).await;
+        deploy();
+        stop(old).await;
+        until("01 12:00").await;
+        assert_eq!(SENT.take(), [1, 3, 2].map(|it| (it, time("01 03:00"))));
     }
 }

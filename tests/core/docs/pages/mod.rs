@@ -5,4 +5,5 @@ mod formatting;
 mod migrating;
 mod newcomer;
 mod page_code;
+mod redis_settings;
 pub(crate) mod text;

@@ -2,78 +2,169 @@
 
 use super::text::{anchor, block, files, pages, read, repository};
 
-/// Pages that print parts of these files. All other Rust code is in doctests.
-const EXCERPTS: [(&str, &[&str]); 11] = [
+use Source::{Parts, Whole};
+
+/// A file that tests run, and how much of it a page prints.
+enum Source {
+    Whole(&'static str),
+    Parts(&'static str),
+}
+
+/// The files that each page prints. All other Rust code is in doctests.
+const PRINTED: &[(&str, &[Source])] = &[
     (
-        "docs/recipes/stored-cart.md",
-        &["tests/extended/docs/transactions/stored_cart.rs"],
+        "README.md",
+        &[Whole("tests/extended/docs/transactions/debit.rs")],
+    ),
+    (
+        "docs/guide/deployment.md",
+        &[Parts("tests/core/docs/shutdown/two_servers.rs")],
+    ),
+    (
+        "docs/guide/jobs.md",
+        &[
+            Whole("tests/core/docs/jobs/cron.rs"),
+            Whole("tests/core/docs/jobs/leader.rs"),
+            Whole("tests/core/docs/jobs/reports.rs"),
+        ],
+    ),
+    (
+        "docs/guide/payments.md",
+        &[
+            Parts("tests/extended/docs/transactions/purchase.rs"),
+            Parts("tests/extended/docs/transactions/bank.rs"),
+            Whole("tests/extended/docs/transactions/transfer.rs"),
+            Whole("tests/extended/docs/transactions/cart.rs"),
+        ],
     ),
     (
         "docs/guide/testing.md",
         &[
-            "tests/extended/docs/real_servers/axum_app.rs",
-            "tests/orms/tests/orms/sqlx_test.rs",
+            Whole("tests/extended/docs/real_servers/axum_app.rs"),
+            Parts("tests/orms/tests/orms/sqlx_test.rs"),
+            Whole("tests/core/docs/jobs/month.rs"),
         ],
     ),
     (
-        "docs/guide/deployment.md",
-        &["tests/core/docs/shutdown/two_servers.rs"],
-    ),
-    (
-        "docs/recipes/web-frameworks.md",
+        "docs/guide/transactions.md",
         &[
-            "tests/extended/docs/payments/actix_handler.rs",
-            "tests/extended/docs/payments/failing_server.rs",
+            Parts("tests/extended/docs/transactions/purchase.rs"),
+            Parts("tests/extended/docs/transactions/withdraw.rs"),
         ],
     ),
     (
         "docs/recipes/background-tasks.md",
         &[
-            "tests/core/docs/shutdown/consumer.rs",
-            "tests/core/docs/shutdown/startup.rs",
-            "tests/core/docs/shutdown/token.rs",
+            Parts("tests/core/docs/shutdown/consumer.rs"),
+            Parts("tests/core/docs/shutdown/startup.rs"),
+            Parts("tests/core/docs/shutdown/token.rs"),
         ],
     ),
     (
-        "docs/recipes/migrating.md",
-        &["tests/core/docs/pages/migrating.rs"],
+        "docs/recipes/billing.md",
+        &[Whole("tests/extended/docs/jobs/tenants.rs")],
     ),
     (
-        "docs/guide/payments.md",
-        &[
-            "tests/extended/docs/transactions/purchase.rs",
-            "tests/extended/docs/transactions/bank.rs",
-            "tests/extended/docs/transactions/transfer.rs",
-            "tests/extended/docs/transactions/cart.rs",
-        ],
-    ),
-    (
-        "docs/reference/stored-results.md",
-        &["tests/extended/docs/transactions/extended.rs"],
+        "docs/recipes/blocking-work.md",
+        &[Whole("tests/core/docs/waiting/blocking.rs")],
     ),
     (
         "docs/recipes/card-payments.md",
-        &["examples/card-payments/pay.rs"],
+        &[Parts("examples/card-payments/pay.rs")],
     ),
     (
-        "docs/guide/transactions.md",
+        "docs/recipes/disconnects.md",
+        &[Whole("tests/core/docs/requests/middleware.rs")],
+    ),
+    (
+        "docs/recipes/fencing.md",
+        &[Whole("tests/extended/docs/transactions/ship.rs")],
+    ),
+    (
+        "docs/recipes/job-patterns.md",
         &[
-            "tests/extended/docs/transactions/purchase.rs",
-            "tests/extended/docs/transactions/withdraw.rs",
+            Whole("tests/core/docs/jobs/scheduler.rs"),
+            Whole("tests/core/docs/jobs/exclusive.rs"),
+            Whole("tests/core/docs/jobs/sequence.rs"),
+            Whole("tests/core/docs/jobs/setting.rs"),
+            Whole("tests/extended/docs/jobs/fortnight.rs"),
+        ],
+    ),
+    (
+        "docs/recipes/lock-patterns.md",
+        &[
+            Whole("tests/core/docs/waiting/migration.rs"),
+            Whole("tests/extended/docs/transactions/total.rs"),
+        ],
+    ),
+    (
+        "docs/recipes/mailing.md",
+        &[Whole("tests/extended/docs/jobs/mailing.rs")],
+    ),
+    (
+        "docs/recipes/migrating.md",
+        &[Parts("tests/core/docs/pages/migrating.rs")],
+    ),
+    (
+        "docs/recipes/outbox.md",
+        &[
+            Whole("tests/extended/docs/transactions/enqueue.rs"),
+            Whole("tests/extended/docs/transactions/outbox.rs"),
+        ],
+    ),
+    (
+        "docs/recipes/slow-api.md",
+        &[Whole("tests/extended/docs/slow_api/sync.rs")],
+    ),
+    (
+        "docs/recipes/stored-cart.md",
+        &[Whole("tests/extended/docs/transactions/stored_cart.rs")],
+    ),
+    (
+        "docs/recipes/web-frameworks.md",
+        &[
+            Parts("tests/extended/docs/payments/actix_handler.rs"),
+            Parts("tests/extended/docs/payments/failing_server.rs"),
+        ],
+    ),
+    (
+        "docs/recipes/webhooks.md",
+        &[
+            Whole("tests/extended/docs/transactions/webhook.rs"),
+            Whole("tests/extended/docs/transactions/subscription.rs"),
         ],
     ),
     (
         "docs/reference/databases.md",
         &[
-            "tests/extended/docs/transactions/fee.rs",
-            "tests/orms/tests/orms/bb8_pool.rs",
-            "tests/orms/tests/orms/recipes.rs",
+            Parts("tests/extended/docs/transactions/fee.rs"),
+            Parts("tests/orms/tests/orms/bb8_pool.rs"),
+            Parts("tests/orms/tests/orms/recipes.rs"),
+            Whole("tests/extended/docs/transactions/rent.rs"),
         ],
+    ),
+    (
+        "docs/reference/stored-results.md",
+        &[Parts("tests/extended/docs/transactions/extended.rs")],
     ),
 ];
 
 fn file(path: &str) -> String {
     read(&repository().join(path))
+}
+
+#[test]
+fn each_recipe_is_printed_as_it_is_tested() {
+    for (page, sources) in PRINTED {
+        for source in *sources {
+            if let Whole(source) = source {
+                assert!(
+                    file(page).contains(&file(source)),
+                    "{page} does not print {source}"
+                );
+            }
+        }
+    }
 }
 
 #[test]
@@ -83,9 +174,11 @@ fn the_rust_of_each_page_is_compiled() {
     for page in pages() {
         let name = page.strip_prefix(repository()).unwrap().to_str().unwrap();
         let is_doctest = doctests.contains(&format!(r#"include_str!("../../{name}")"#));
-        let sources = EXCERPTS.iter().filter(|(page, _)| *page == name);
+        let sources = PRINTED.iter().filter(|(page, _)| *page == name);
         let sources = sources.flat_map(|(_, files)| *files);
-        let mut sources: String = sources.map(|it| file(it) + "\n").collect();
+        let mut sources: String = sources
+            .map(|(Whole(it) | Parts(it))| file(it) + "\n")
+            .collect();
         // `newcomer` builds this block in a project, because it needs a folder of migrations.
         sources += &block("docs/guide/deployment.md", "Write `main`", "rust");
         // The README opens with the signatures of its programs' functions.

@@ -21,12 +21,6 @@ include!("middleware.rs");
 
 const SECOND: Duration = Duration::from_secs(1);
 
-#[test]
-fn the_recipe_prints_the_middleware() {
-    let page = include_str!("../../../../docs/recipes/disconnects.md");
-    assert!(page.contains(include_str!("middleware.rs")));
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_handler_recovers_from_a_stall_with_or_without_a_concurrency_limit() {
     for limit in [40, 10_000] {

@@ -1,16 +1,5 @@
 //! The recipes that wait, as `docs/recipes` prints them. Only the empty function at their end is replaced.
 
-#[test]
-fn the_page_prints_these_recipes() {
-    let page = concat!(
-        include_str!("../../../../docs/recipes/blocking-work.md"),
-        include_str!("../../../../docs/recipes/lock-patterns.md")
-    );
-    for recipe in [include_str!("migration.rs"), include_str!("blocking.rs")] {
-        assert!(page.contains(recipe), "{recipe}");
-    }
-}
-
 mod migration {
     use lock_runtime::{LockManager, memory};
     use std::sync::atomic::{AtomicU32, Ordering::SeqCst};

@@ -116,3 +116,65 @@ async fn a_stored_carts_retry_may_take_fewer_locks() {
     let text = Recording::of(calls).await.text().unwrap();
     assert_eq!(text.matches("item:4").count(), 1, "{text}");
 }
+
+#[tokio::test]
+async fn a_lock_key_that_only_one_of_two_payments_loses_fails() {
+    #[distributed_lock(key = "wallet", once_per = "replay-refund:{id}", database = db, transaction = _tx, name = "replay::refund")]
+    async fn refund(db: &SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+    #[distributed_lock(key = "purse", once_per = "replay-refund:{id}", database = db, transaction = _tx, name = "replay::refund")]
+    async fn renamed(db: &SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+    #[distributed_lock(once_per = "replay-refund:{id}", database = db, transaction = _tx, name = "replay::refund")]
+    async fn dropped(db: &SqlitePool, id: u8) -> Result<(), Error> {
+        Ok(())
+    }
+
+    let recording = Recording::of(async |db| one_debit(db).await.and(refund(db, 1).await)).await;
+    let parts = ["`replay-refund:1` no longer locks `wallet`"];
+    recording
+        .assert_fails(
+            async |db| one_debit(db).await.and(renamed(db, 1).await),
+            &parts,
+        )
+        .await;
+    recording
+        .assert_fails(
+            async |db| one_debit(db).await.and(dropped(db, 1).await),
+            &parts,
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn the_lock_of_a_second_attribute_counts() {
+    #[distributed_lock(
+        key = "replay-job:rent",
+        every = "1h",
+        max_hold = "1m",
+        name = "replay::rent"
+    )]
+    #[distributed_lock(key = "ledger", ttl = "30s", wait = "1m")]
+    async fn rent() -> Result<(), LockError> {
+        Ok(())
+    }
+    #[distributed_lock(
+        key = "replay-job:rent",
+        every = "1h",
+        max_hold = "1m",
+        name = "replay::rent"
+    )]
+    async fn without_lock() -> Result<(), LockError> {
+        Ok(())
+    }
+
+    let recording = Recording::of(async |_| rent().await).await;
+    recording
+        .assert_fails(
+            async |_| without_lock().await,
+            &["no longer locks `ledger`"],
+        )
+        .await;
+}

@@ -1,9 +1,12 @@
 //! `assert_replays` catches each harmful edit of a payment, and passes the harmless ones.
 
-mod edits;
+mod deployed;
 mod fields;
 mod file;
+mod harmful_edits;
+mod harmless_edits;
 mod locks;
+mod router;
 mod settings;
 mod setup;
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use lock_tests::DEADLINE;
 use lock_tests::http::send_half_a_request;
 
-pub(super) async fn hang_up_and_rollout(framework: &'static str) {
+pub(crate) async fn hang_up_and_rollout(framework: &'static str) {
     let backend = Backend::start(1).await;
     let [old, new] = [(); 2].map(|()| backend.service(framework));
     let _new_process = new.start().await;
@@ -47,7 +47,7 @@ pub(super) async fn hang_up_and_rollout(framework: &'static str) {
     assert_eq!(new.status("1:same-balance", LIMIT).await, Some(402));
 }
 
-pub(super) async fn interrupt(framework: &'static str) {
+pub(crate) async fn interrupt(framework: &'static str) {
     let backend = Backend::start(1).await;
     let service = backend.service(framework);
     let mut process = service.start().await;
@@ -63,7 +63,7 @@ pub(super) async fn interrupt(framework: &'static str) {
     backend.assert_paid_once("2:a", answer).await;
 }
 
-pub(super) async fn keys_and_refusals(framework: &'static str) {
+pub(crate) async fn keys_and_refusals(framework: &'static str) {
     let backend = Backend::start(1).await;
     let service = backend.service(framework);
     let _process = service.start().await;
@@ -97,3 +97,31 @@ pub(super) async fn keys_and_refusals(framework: &'static str) {
     }))
     .await;
 }
+
+macro_rules! tests_of {
+    ($($framework:ident),+) => {$(
+        mod $framework {
+            #[tokio::test]
+            async fn a_payment_survives_a_hang_up_and_a_rollout() {
+                crate::docs::payments::each_framework::hang_up_and_rollout(stringify!($framework)).await;
+            }
+
+            #[tokio::test]
+            async fn ctrl_c_finishes_a_payment_although_a_connection_stays_open() {
+                crate::docs::payments::each_framework::interrupt(stringify!($framework)).await;
+            }
+
+            #[tokio::test]
+            async fn a_rollout_under_load_gives_no_503() {
+                crate::point_of_no_return::rush::rollout(stringify!($framework)).await;
+            }
+
+            #[tokio::test]
+            async fn keys_are_checked_and_each_refusal_has_its_status() {
+                crate::docs::payments::each_framework::keys_and_refusals(stringify!($framework)).await;
+            }
+        }
+    )+};
+}
+
+pub(crate) use tests_of;

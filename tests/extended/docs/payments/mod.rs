@@ -1,23 +1,20 @@
 //! The recipes and the services of `docs/guide/payments.md` and `docs/recipes/card-payments.md`.
 
-mod each_framework;
+pub(super) mod each_framework;
 mod job;
 mod order_key;
 mod responses;
-mod tonic_client;
 mod upgrade;
-mod with_provider;
 
 use crate::point_of_no_return::SECOND;
 use crate::point_of_no_return::provider::{http, id};
 use crate::point_of_no_return::service::{Backend, Service};
 use futures_util::future::join_all;
-use lock_tests::processes::{example, stops};
-use lock_tests::{DEADLINE, Disk, Postgres, RedisServer, eventually, eventually_async};
+use lock_tests::{DEADLINE, Disk, RedisServer, eventually, eventually_async};
 use std::assert_matches;
 
 /// One payment for each recipe.
-const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
+pub(super) const EACH: [&str; 3] = ["1:a", "2:a", "3:a"];
 
 async fn assert_charged_but_not_booked(backend: &Backend, service: &Service, payment: &str) {
     assert_eq!(service.retry(payment).await.unwrap().0, 500, "{payment}");
@@ -266,52 +263,4 @@ async fn a_process_that_freezes_for_longer_than_the_ttl_books_nothing_until_a_re
     backend.assert_paid_once("1:a", answer).await;
 }
 
-#[test]
-fn serve_fails_with_actix_and_with_a_port_in_use() {
-    for (server, cause) in [("actix", "`stop_signal()`"), ("tonic", "already in use")] {
-        let output = example("failing_server").arg(server).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{error}");
-        assert!(error.contains(cause), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn the_printed_actix_handler_cuts_off_no_work() {
-    let postgres = Postgres::start();
-    stops::assert_no_work_is_cut_off(|| {
-        let mut command = example("actix_handler");
-        command.env("DATABASE_URL", postgres.url());
-        command
-    })
-    .await;
-}
-
-macro_rules! tests_of {
-    ($($framework:ident),+) => {$(
-        mod $framework {
-            #[tokio::test]
-            async fn a_payment_survives_a_hang_up_and_a_rollout() {
-                super::each_framework::hang_up_and_rollout(stringify!($framework)).await;
-            }
-
-            #[tokio::test]
-            async fn ctrl_c_finishes_a_payment_although_a_connection_stays_open() {
-                super::each_framework::interrupt(stringify!($framework)).await;
-            }
-
-            #[tokio::test]
-            async fn a_rollout_under_load_gives_no_503() {
-                crate::point_of_no_return::rush::rollout(stringify!($framework)).await;
-            }
-
-            #[tokio::test]
-            async fn keys_are_checked_and_each_refusal_has_its_status() {
-                super::each_framework::keys_and_refusals(stringify!($framework)).await;
-            }
-        }
-    )+};
-}
-
-// `scripts/test more recipes` builds the services for tonic and actix.
-tests_of!(axum, tonic, actix);
+each_framework::tests_of!(axum);

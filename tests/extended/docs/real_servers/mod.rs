@@ -5,7 +5,6 @@ mod shop;
 use axum::extract::State;
 use axum::http::Uri;
 use lock_tests::http::{ask, send};
-use lock_tests::processes::{Peer, example};
 use lock_tests::{DEADLINE, Postgres, eventually_async};
 use tokio::net::TcpListener;
 
@@ -18,7 +17,7 @@ fn routes(db: PgPool) -> Router {
     Router::new().fallback(respond).with_state(db)
 }
 
-async fn assert_separate_locks_and_no_work_cut_off(first: &str, second: &str) {
+pub(super) async fn assert_separate_locks_and_no_work_cut_off(first: &str, second: &str) {
     let until_count_is = async |count: &str| {
         let is_reached = || async { ask(first, "POST /count", "").await.body == count };
         eventually_async(DEADLINE, count, is_reached).await;
@@ -41,7 +40,6 @@ async fn assert_separate_locks_and_no_work_cut_off(first: &str, second: &str) {
 #[tokio::test]
 async fn each_axum_server_has_its_own_manager() {
     lock_tests::require_own_process();
-    assert!(PAGE.contains(include_str!("axum_app.rs")));
     let databases = [Postgres::start(), Postgres::start()];
     let start = async |postgres: &Postgres| {
         let db = PgPool::connect(&postgres.url()).await.unwrap();
@@ -53,21 +51,6 @@ async fn each_axum_server_has_its_own_manager() {
     };
 
     let (first, second) = (start(&databases[0]).await, start(&databases[1]).await);
-    assert_separate_locks_and_no_work_cut_off(&first, &second).await;
-}
-
-#[tokio::test]
-async fn each_actix_server_has_its_own_manager() {
-    let page = include_str!("../../../../docs/recipes/web-frameworks.md");
-    let layer = page.split('`').find(|code| code.starts_with(".wrap_fn("));
-    assert!(include_str!("actix_servers.rs").contains(layer.unwrap()));
-    let databases = [Postgres::start(), Postgres::start()];
-    let mut command = example("actix_servers");
-    command.env("FIRST_DATABASE_URL", databases[0].url());
-    command.env("SECOND_DATABASE_URL", databases[1].url());
-
-    let mut servers = Peer::start(command);
-    let (first, second) = (servers.line().await, servers.line().await);
     assert_separate_locks_and_no_work_cut_off(&first, &second).await;
 }
 

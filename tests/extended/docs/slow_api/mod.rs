@@ -154,12 +154,6 @@ impl World {
     }
 }
 
-#[test]
-fn the_recipe_prints_this_code() {
-    let page = include_str!("../../../../docs/recipes/slow-api.md");
-    assert!(page.contains(include_str!("sync.rs")));
-}
-
 #[tokio::test]
 async fn after_the_callers_timeout_the_body_records_a_late_success() {
     let world = World::start(First::Succeeds).await;

@@ -62,31 +62,6 @@ fn start_program(name: &str, fleet: &Fleet, postgres: &Postgres, arguments: &[&s
     Peer::start(command)
 }
 
-#[test]
-fn the_pages_print_these_recipes() {
-    let readme = include_str!("../../../../README.md");
-    let recipes = concat!(
-        include_str!("../../../../docs/guide/payments.md"),
-        include_str!("../../../../docs/recipes/fencing.md"),
-        include_str!("../../../../docs/recipes/outbox.md"),
-        include_str!("../../../../docs/recipes/lock-patterns.md"),
-        include_str!("../../../../docs/recipes/webhooks.md"),
-    );
-    for (page, recipe) in [
-        (readme, include_str!("debit.rs")),
-        (recipes, include_str!("total.rs")),
-        (recipes, include_str!("webhook.rs")),
-        (recipes, include_str!("subscription.rs")),
-        (recipes, include_str!("transfer.rs")),
-        (recipes, include_str!("cart.rs")),
-        (recipes, include_str!("enqueue.rs")),
-        (recipes, include_str!("outbox.rs")),
-        (recipes, include_str!("ship.rs")),
-    ] {
-        assert!(page.contains(recipe), "{recipe}");
-    }
-}
-
 mod entries {
     use super::*;
     include!("withdraw.rs");

@@ -71,11 +71,6 @@ impl Shop {
     }
 }
 
-#[test]
-fn the_page_prints_the_recipe() {
-    assert!(PAGE.contains(include_str!("stored_cart.rs")));
-}
-
 /// What an edit of the cart runs first.
 const RAISE: &str = "INSERT INTO cart_versions VALUES (7, 1) ON CONFLICT (customer) DO UPDATE SET version = cart_versions.version + 1";
 

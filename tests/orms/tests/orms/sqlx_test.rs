@@ -8,6 +8,19 @@
 include!("../../../extended/docs/transactions/bank.rs");
 include!("../../../extended/docs/transactions/purchase.rs");
 
+mod jobs {
+    include!("../../../core/docs/jobs/cron.rs");
+
+    async fn send_all_open_invoices() {
+        tokio::task::yield_now().await;
+    }
+
+    pub(super) async fn call() -> Result<(), LockError> {
+        send_invoices().await
+    }
+}
+use jobs::call as send_invoices;
+
 use lock_runtime::LockManager;
 
 #[sqlx::test]
@@ -51,6 +64,7 @@ async fn deployed_payments_still_replay(db: PgPool) -> anyhow::Result<()> {
             let body = axum::body::to_bytes(response.into_body(), 1024).await?;
             assert_eq!(body, balance);
         }
+        send_invoices().await?;
         anyhow::Ok(())
     };
     assert_replays(&db, "tests/payments.replay.json", calls).await;
