@@ -66,7 +66,7 @@ async fn end(change: &mut Change) -> Result<(), Exit> {
         let text = format!("{key}: resumed; it is free in {remaining}, when any lease has ended\n");
         change.output.add(&text);
         if change.lock.is_job {
-            let job = "If the job is due by then, it runs at once, unless its catch-up window has closed.\n";
+            let job = "If the job is due by then, it runs at once, unless its catch-up window has closed. An inner job waits for its outer job.\n";
             change.output.text.push_str(job);
         }
     }
