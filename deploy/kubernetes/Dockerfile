@@ -1,7 +1,7 @@
 # The programs of the services: payments and cron, and for operators lockctl.
 # Build it in the root of a clone of the whole repository:
 #
-#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.7.0 .
+#     docker build --file deploy/kubernetes/Dockerfile --tag registry.example.com/shop/lock-examples:0.8.0 .
 #
 # This image is untested. The tests run the same programs without an image.
 FROM rust:1.100.1-bookworm AS build

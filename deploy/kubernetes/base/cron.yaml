@@ -49,7 +49,7 @@ spec:
               app.kubernetes.io/name: cron
       containers:
         - name: cron
-          image: lock-examples:0.7.0
+          image: lock-examples:0.8.0
           command: ["cron", "--schedule", "*/5 * * * *", "--metrics", "0.0.0.0:8080"]
           ports:
             - {name: metrics, containerPort: 8080}

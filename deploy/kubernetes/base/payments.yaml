@@ -49,7 +49,7 @@ spec:
               app.kubernetes.io/name: payments
       containers:
         - name: payments
-          image: lock-examples:0.7.0
+          image: lock-examples:0.8.0
           command: ["payments", "--listen", "0.0.0.0:8080"]
           ports:
             - {name: http, containerPort: 8080}

@@ -32,7 +32,7 @@ spec:
               type: RuntimeDefault
           initContainers:
             - name: lockctl
-              image: lockctl:0.7.0
+              image: lockctl:0.8.0
               command: ["cp", "/usr/local/bin/lockctl", "/lock-tools/"]
               resources:
                 requests: {cpu: 10m, memory: 32Mi}

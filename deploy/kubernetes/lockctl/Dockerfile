@@ -1,7 +1,7 @@
 # A static lockctl, which an init container can copy into another container. docs/reference/lockctl.md says which images can run it.
 # Build it in the root of a clone of the whole repository:
 #
-#     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.7.0 .
+#     docker build --file deploy/kubernetes/lockctl/Dockerfile --tag registry.example.com/shop/lockctl:0.8.0 .
 FROM rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .

@@ -27,7 +27,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: lockctl
-          image: lockctl:0.7.0
+          image: lockctl:0.8.0
           # This container has no probes, because operators need it most during an outage.
           command: ["sleep", "2147483647"]
           env:

@@ -172,7 +172,7 @@ async fn each_version_lists_the_runs_of_the_other_in_a_job_that_was_announced() 
     tokio::spawn(locks.repeat(move || job.clone().run(async |_| ())));
     let runs = || fleet.servers()[0].get("{job}:lock-runs");
     eventually(DEADLINE, "it is announced", runs).await;
-    assert_eq!(old("list job"), "");
+    assert!(old("list job").contains("scheduled, but not yet run"));
 
     old("run --key job --tick 1 --wait 1m -- false");
     let failed = locks.lock("job").wait(DEADLINE).tick(1);

@@ -22,7 +22,7 @@ images:
   # Replace the registry and the tag with your own.
   - name: lock-examples
     newName: registry.example.com/shop/lock-examples
-    newTag: 0.7.0
+    newTag: 0.8.0
 
 patches:
   # Choose a storage class whose disks outlive their machine. It needs `volumeBindingMode: WaitForFirstConsumer`, or the
