@@ -38,7 +38,7 @@ pub(super) fn settings(args: &Args, krate: &TokenStream, earlier: Option<Earlier
     }
     if let Some(tick) = &options.tick {
         set("tick", tick.span(), tick.to_token_stream());
-        if let [Key::Text(_)] = args.keys.as_slice() {
+        if args.keys.as_slice().iter().all(Key::is_fixed) {
             set("with_fixed_key", attribute, TokenStream::new());
         }
     }

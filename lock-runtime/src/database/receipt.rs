@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
 use crate::options::Plan;
-use crate::quorum::{Schedule, TIMESTAMP_TICK_RETENTION};
+use crate::quorum::{LONG_TICK_RETENTION, Schedule};
 use crate::token::LockOwner;
 use crate::util::random::random;
 use crate::util::wall_clock::{after, span};
@@ -67,16 +67,14 @@ impl Mark {
 
 /// Returns the tick of a `cron` or `tick` job and the TTL of its idempotency record, or `None` for any other call.
 fn tick(plan: &Plan) -> Option<(u64, Duration)> {
-    let schedule = plan
+    let mut schedule = plan
         .schedule()
         .filter(|schedule| schedule.period().is_none())?;
+    // Unlike the nodes, the table has room for any number of keys.
+    schedule.keep_long();
     let job = schedule.job();
-    let is_time = schedule.due().is_some();
     let ttl = match schedule {
-        Schedule::Cron(window) => {
-            TIMESTAMP_TICK_RETENTION.saturating_add(span(window.due, window.next))
-        }
-        _ if is_time => job.retention.max(TIMESTAMP_TICK_RETENTION),
+        Schedule::Cron(window) => LONG_TICK_RETENTION.saturating_add(span(window.due, window.next)),
         _ => job.retention,
     };
     Some((job.tick, ttl))
@@ -172,7 +170,7 @@ impl Stored {
                 let (tick, rest) = split_number(rest)?;
                 let (ttl, owner) = split_number(rest)?;
                 let next_due = Duration::from_millis(tick.saturating_add(ttl))
-                    .saturating_sub(TIMESTAMP_TICK_RETENTION);
+                    .saturating_sub(LONG_TICK_RETENTION);
                 Some(Receipt::Done(Done::Run(LastRun {
                     age: age(ttl),
                     owner: LockOwner(owner.into()),

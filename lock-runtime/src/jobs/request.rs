@@ -55,9 +55,10 @@ impl LockRequest {
     /// if the running process dies.
     ///
     /// The last-run record is kept for eight days after the run, and for a week after each call that finds the job
-    /// done. If the tick is a timestamp, a nested job's record is kept at least as long as the enclosing job's, and a
-    /// transaction's idempotency record is kept for 400 days. **If your scheduler can pass a tick again after more than eight
-    /// days, use a timestamp and a transaction.** The attribute with a literal key also keeps a timestamp for 400 days.
+    /// done. If the tick is a timestamp or a number from 200,000 up, an inner job's record is kept at least as long as the
+    /// enclosing job's, and a transaction's idempotency record is kept for 400 days. **If your scheduler can pass a tick
+    /// again after more than eight days, use such a tick and a transaction.** The attribute also keeps it for 400 days in
+    /// Redis if its key is a constant or a string literal without placeholders.
     pub fn tick(self, tick: impl Into<Tick>) -> LockRequest<Once> {
         self.once(Schedule::Tick(tick.into()))
     }

@@ -1,11 +1,11 @@
 //! The flags of `lockctl run`. A flag named after an argument of the attribute macro has the same meaning.
 
 use std::ffi::OsString;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::{ArgGroup, value_parser};
 use lock_runtime::__private::has_bracketed_variable;
-use lock_runtime::{Cron, CronError, LockManager, LockRequest, OnLost, Once, Tick};
+use lock_runtime::{Cron, CronError, LockManager, LockRequest, OnLost, Once};
 
 use super::zone;
 use crate::exit::{Exit, USAGE};
@@ -14,6 +14,7 @@ use crate::settings::duration;
 
 const AFTER_HELP: &str = "\
 Write shell code as -- sh -c '…', or your shell runs its |, >, && and ; outside the lock, even if the job is skipped.
+If that code has single quotes of its own, put it into a script instead.
 Join commands with &&, and write a pipeline as -- bash -o pipefail -c '…', or only the last command can fail the run.
 
 The command's environment has LOCK_KEY and a fencing token in LOCK_FENCE.
@@ -179,7 +180,8 @@ impl Options {
         let request = self.request(locks);
         let mut job = match (self.every, self.tick) {
             (Some(every), _) => request.every(every),
-            (_, Some(tick)) => request.tick(tick).with_fixed_key(),
+            (_, Some(Tick::Timestamp(due))) => request.tick(due).with_fixed_key(),
+            (_, Some(Tick::Number(number))) => request.tick(number),
             _ => request.cron(self.cron.as_deref()?),
         };
         if let Some(zone) = &self.zone {
@@ -204,9 +206,15 @@ fn permits(text: &str) -> Result<u16, &'static str> {
     number.ok_or("write a whole number from 1 to 1024")
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Tick {
+    Number(u64),
+    Timestamp(SystemTime),
+}
+
 fn tick(text: &str) -> Result<Tick, &'static str> {
-    let number = text.parse::<u64>().map(Tick::from);
-    let tick = number.or_else(|_| humantime::parse_rfc3339(text).map(Tick::from));
+    let number = text.parse().map(Tick::Number);
+    let tick = number.or_else(|_| humantime::parse_rfc3339(text).map(Tick::Timestamp));
     tick.map_err(
         |_| "write a non-negative whole number, or a UTC timestamp such as 2027-01-31T03:00:00Z",
     )

@@ -278,9 +278,26 @@ fn a_single_run_is_not_told_to_use_repeat() {
 }
 
 #[test]
-fn a_timestamp_tick_is_kept_for_400_days() {
-    let site = Site::start(1);
-    site.assert("$RUN --max-hold 1h --tick 2025-01-01T00:00:00Z -- true", 0);
-    let millis = site.fleet.servers()[0].pttl("{shop:k}:lock-record");
-    assert_eq!(millis.cast_unsigned().div_ceil(24 * 3_600_000), 400);
+fn a_timestamp_tick_is_kept_for_400_days_and_any_number_for_eight() {
+    for (tick, days) in [("2025-01-01T00:00:00Z", 400), ("202701", 8)] {
+        let site = Site::start(1);
+        site.assert(&format!("$RUN --max-hold 1h --tick {tick} -- true"), 0);
+        let millis = site.fleet.servers()[0].pttl("{shop:k}:lock-record");
+        assert_eq!(millis.cast_unsigned().div_ceil(24 * 3_600_000), days);
+    }
+}
+
+/// The upgrade steps rely on this.
+#[test]
+fn recording_a_tick_again_extends_its_record() {
+    for (tick, days) in [("2025-01-01T00:00:00Z", 400), ("202701", 8)] {
+        let site = Site::start(1);
+        let (server, record) = (&site.fleet.servers()[0], "{shop:k}:lock-record");
+        site.assert(&format!("$RUN --tick {tick} -- true"), 0);
+        server.command::<()>(&["EXPIRE", record, "86400"]);
+
+        site.assert(&format!("$RUN --tick {tick} -- false"), 0);
+        let millis = server.pttl(record).cast_unsigned();
+        assert_eq!(millis.div_ceil(24 * 3_600_000), days);
+    }
 }

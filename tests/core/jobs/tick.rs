@@ -2,7 +2,9 @@
 
 use super::TTL;
 use lock_runtime::{LockError, LockManager, Tick, distributed_lock};
+use lock_tests::Fleet;
 use std::assert_matches;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
@@ -159,9 +161,14 @@ fn a_number_and_a_time_are_different_ticks() {
     assert_ne!(Tick::from(7_u32), Tick::from(time));
 }
 
+fn days_kept(fleet: &Fleet, key: &str) -> u64 {
+    let millis = fleet.servers()[0].pttl(&format!("{{{key}}}:lock-record"));
+    millis.cast_unsigned().div_ceil(24 * 3_600_000)
+}
+
 /// There can be millions of other keys.
 #[tokio::test]
-async fn only_a_timestamp_under_a_literal_key_is_kept_for_400_days() {
+async fn only_a_timestamp_or_a_large_number_under_a_fixed_key_is_kept_for_400_days() {
     #[distributed_lock(key = "kept:*", tick = tick, max_hold = "1m")]
     async fn literal(tick: Tick) -> Result<(), LockError> {
         of_tenant(1, tick).await
@@ -171,17 +178,78 @@ async fn only_a_timestamp_under_a_literal_key_is_kept_for_400_days() {
         Ok(())
     }
 
-    for (tick, days) in [(Tick::from(7), 8), ((UNIX_EPOCH + HOUR).into(), 400)] {
-        let fleet = lock_tests::Fleet::start(1);
+    for (tick, days) in [
+        (Tick::from(199_999), 8),
+        (Tick::from(200_000), 400),
+        ((UNIX_EPOCH + HOUR / 3600).into(), 400),
+    ] {
+        let fleet = Fleet::start(1);
         let locks = fleet.patient_manager().await;
         locks.scope(literal(tick)).await.unwrap();
         locks.scope(of_tenant(2, tick)).await.unwrap();
         run(&locks, tick).await.unwrap();
 
-        let kept = ["kept:*", "kept:tenant:1", "kept:tenant:2", "job"].map(|key| {
-            let millis = fleet.servers()[0].pttl(&format!("{{{key}}}:lock-record"));
-            millis.cast_unsigned().div_ceil(24 * 3_600_000)
-        });
-        assert_eq!(kept, [days, 8, 8, 8]);
+        let keys = ["kept:*", "kept:tenant:1", "kept:tenant:2", "job"];
+        assert_eq!(keys.map(|key| days_kept(&fleet, key)), [days, 8, 8, 8]);
     }
+}
+
+#[tokio::test]
+async fn a_constant_is_a_fixed_key_but_a_parameter_or_a_call_is_not() {
+    const KEY: &str = "constant";
+    static LAZY: LazyLock<String> = LazyLock::new(|| "lazy".to_owned());
+    static OTHER: LazyLock<String> = LazyLock::new(|| "other".to_owned());
+    struct Job;
+    impl Job {
+        const KEY: &str = "associated";
+
+        fn key() -> String {
+            "call".to_owned()
+        }
+    }
+    tokio::task_local!(static TENANT: &'static str);
+
+    let fleet = Fleet::start(1);
+    let locks = fleet.patient_manager().await;
+    macro_rules! call_with_key {
+        ($parameter:ident, $key:expr) => {{
+            #[distributed_lock(key = $key, tick = month, max_hold = "1m")]
+            async fn job($parameter: &str, month: u32) -> Result<(), LockError> {
+                assert_eq!($parameter, "parameter");
+                Ok(())
+            }
+            let call = locks.scope(job("parameter", 202_701));
+            TENANT.scope("task-local", call).await.unwrap();
+        }};
+    }
+    call_with_key!(name, KEY);
+    call_with_key!(name, Job::KEY);
+    call_with_key!(name, &**LAZY);
+    call_with_key!(name, OTHER.as_str());
+    call_with_key!(name, concat!("con", "cat"));
+    call_with_key!(name, name);
+    call_with_key!(name, Job::key());
+    call_with_key!(name, TENANT.get());
+
+    for key in ["constant", "associated", "lazy", "other", "concat"] {
+        assert_eq!(days_kept(&fleet, key), 400, "{key}");
+    }
+    for key in ["parameter", "call", "task-local"] {
+        assert_eq!(days_kept(&fleet, key), 8, "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_monthly_number_is_still_done_after_ten_days() {
+    #[distributed_lock(key = "monthly", tick = month, max_hold = "1m", on_busy = error)]
+    async fn close_books(month: u32) -> Result<(), LockError> {
+        Ok(())
+    }
+
+    let locks = LockManager::in_memory();
+    locks.scope(close_books(202_701)).await.unwrap();
+    sleep(HOUR * 24 * 10).await;
+    let again = locks.scope(close_books(202_701)).await;
+    assert_matches!(again, Err(LockError::AlreadyDone { .. }));
+    locks.scope(close_books(202_702)).await.unwrap();
 }

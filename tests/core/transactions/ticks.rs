@@ -19,30 +19,27 @@ fn in_days(days: u32) -> SystemTime {
 }
 
 #[tokio::test]
-async fn a_time_lasts_for_400_days_and_a_number_for_eight_even_inside_a_job() {
+async fn a_time_or_a_large_number_lasts_for_400_days_and_a_small_one_for_eight_even_inside_a_job() {
     let ((postgres, db), fleet) = (start().await, Fleet::start(1));
     let locks = fleet.patient_manager().await;
     let outer = locks.lock("outer").every(DAY * 100).run(|_| async {
         run(locks.lock("time").tick(in_days(0)), &db).await?;
+        run(locks.lock("year-month").tick(202_701), &db).await?;
         run(locks.lock("month").tick(12), &db).await
     });
     outer.await.unwrap().unwrap();
     let days = "SELECT round((receipt_ends_ms / 1000 - extract(epoch FROM now())) / 86400) FROM lock_claims_v1 WHERE receipt IS NOT NULL ORDER BY key";
-    assert_eq!(postgres.query(days), "8\n400");
-    let days = |key| (fleet.servers()[0].pttl(key) + 3_600_000) / 86_400_000;
-    assert_eq!(
-        ["{month}:lock-record", "{time}:lock-record"].map(days),
-        [8, 200]
-    );
+    assert_eq!(postgres.query(days), "8\n400\n400");
+    let days = |key| {
+        let millis = fleet.servers()[0].pttl(&format!("{{{key}}}:lock-record"));
+        (millis + 3_600_000) / 86_400_000
+    };
+    assert_eq!(["month", "time", "year-month"].map(days), [8, 200, 200]);
 
     let hourly = locks.lock("hourly").every(HOUR);
     let hourly = hourly.run(|_| run(locks.lock("inner").tick(in_days(0)), &db));
     hourly.await.unwrap().unwrap();
-    assert_eq!(
-        days("{inner}:lock-record"),
-        8,
-        "a frequent job must not shorten it"
-    );
+    assert_eq!(days("inner"), 8, "a frequent job must not shorten it");
 }
 
 #[tokio::test]

@@ -66,8 +66,15 @@ pub struct Tick {
     pub(crate) is_from_clock: bool,
     /// How long the nodes keep this tick's last-run record.
     retention: Duration,
-    /// Whether they keep it for at least [`TIMESTAMP_TICK_RETENTION`], which inner jobs do not inherit.
+    /// Whether they keep it for at least [`LONG_TICK_RETENTION`], which inner jobs do not inherit.
     is_kept_long: bool,
+}
+
+impl Tick {
+    /// Whether the same value may stand for a later run too, as a month does. Its record must then expire soon.
+    fn can_recur(self) -> bool {
+        !self.is_timestamp && self.number < Some(FIRST_UNIQUE_NUMBER)
+    }
 }
 
 impl PartialEq for Tick {
@@ -111,9 +118,12 @@ impl From<SystemTime> for Tick {
 /// last run when an operator clears it. It exceeds a week, so that a weekly job finds its last run.
 const TICK_RETENTION: Duration = Duration::from_hours(8 * 24);
 
-/// The minimum retention of a timestamp tick in the database, and on the nodes if its job has a single key. It is long
-/// enough for a yearly job.
-pub(crate) const TIMESTAMP_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
+/// Numbers from here on are taken to increase forever. It lies between `MMYYYY`, which does not, and `YYYYMM`.
+const FIRST_UNIQUE_NUMBER: u64 = 200_000;
+
+/// The minimum retention of a tick that cannot recur: in the database, and on the nodes if its job has a single key. It is
+/// long enough for a yearly job.
+pub(crate) const LONG_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
 
 /// The minimum retention of the record of a job with `every`, so that operators have time to inspect it.
 const MIN_PERIOD_RETENTION: Duration = Duration::from_hours(24);
@@ -134,14 +144,10 @@ impl Schedule {
         }
     }
 
-    /// Extends a timestamp tick's retention to that of the `enclosing` job, which may run again for the same time. An
-    /// integer tick keeps its retention, because numbers such as a month recur.
+    /// Extends a tick's retention to that of the `enclosing` job, which may run again for the same time.
     pub(crate) fn inherit_retention(&mut self, enclosing: Self) {
-        if let Self::Tick(
-            tick @ Tick {
-                is_timestamp: true, ..
-            },
-        ) = self
+        if let Self::Tick(tick) = self
+            && !tick.can_recur()
         {
             tick.retention = tick.retention.max(match enclosing {
                 Self::Tick(outer) => outer.retention,
@@ -150,10 +156,10 @@ impl Schedule {
         }
     }
 
-    /// Keeps a timestamp tick for as long as the database does, because a scheduler can pass it until the next one is due.
+    /// Keeps a tick for [`LONG_TICK_RETENTION`], because a scheduler can pass it until the next one is due.
     pub(crate) fn keep_long(&mut self) {
         if let Self::Tick(tick) = self {
-            tick.is_kept_long = tick.is_timestamp;
+            tick.is_kept_long = !tick.can_recur();
         }
     }
 
@@ -190,7 +196,7 @@ impl Schedule {
     fn retention(self) -> Duration {
         match self {
             Self::Every(every) => every.saturating_mul(2).max(MIN_PERIOD_RETENTION),
-            Self::Tick(tick) if tick.is_kept_long => tick.retention.max(TIMESTAMP_TICK_RETENTION),
+            Self::Tick(tick) if tick.is_kept_long => tick.retention.max(LONG_TICK_RETENTION),
             Self::Tick(tick) => tick.retention,
             Self::Cron(window) => {
                 let two_periods = span(window.due, window.after_next);
