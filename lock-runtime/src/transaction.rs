@@ -105,8 +105,8 @@ use crate::{database, manager};
 /// tables. The call that creates it logs a line at `INFO`. After the first deployment, that line means that the
 /// table and its records were lost, for example because a schema tool dropped it.
 ///
-/// If the roles `anon` and `authenticated` can use the table, as on Supabase, it revokes their privileges, or fails
-/// with the SQL that does so. It leaves a table with row-level security alone.
+/// If the roles `anon` and `authenticated` have privileges on the table, as on Supabase, it revokes them. If either can
+/// still read or change the rows, it fails with the SQL that prevents that. It leaves a table with row-level security alone.
 ///
 /// # Errors
 ///

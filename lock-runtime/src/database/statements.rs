@@ -146,6 +146,9 @@ pub(super) static LACKS_POLICY: LazyLock<String> =
 pub(super) static HAS_ACCESS: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/postgres/has_access.sql"), &[]));
 
+pub(super) static HAS_PRIVILEGE: LazyLock<String> =
+    LazyLock::new(|| expand(include_str!("sql/postgres/has_privilege.sql"), &[]));
+
 pub(super) static OWN_PRIVILEGES: LazyLock<String> =
     LazyLock::new(|| expand(include_str!("sql/postgres/own_privileges.sql"), &[]));
 

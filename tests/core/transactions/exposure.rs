@@ -42,6 +42,20 @@ async fn problem(db: &PgPool) -> Option<String> {
     (finding.severity == Severity::Problem).then_some(finding.summary)
 }
 
+/// Runs the two statements in the error.
+fn follow_advice(postgres: &Postgres, error: &str, service: &str) {
+    let quoted: Vec<_> = error.split('`').collect();
+    postgres.query(&format!("{} {service}; {}", quoted[3], quoted[5]));
+}
+
+/// Starts like a service, and commits a transaction.
+async fn assert_pays(db: &PgPool) {
+    create_table(db).await.unwrap();
+    let call = alone().lock("pay").ttl(TTL).transaction(db);
+    let paid = call.run(|_, _| Box::pin(async { Ok::<_, ()>(()) })).await;
+    paid.unwrap().unwrap();
+}
+
 fn errors() -> usize {
     logs::captured().matches("ERROR").count()
 }
@@ -126,15 +140,80 @@ async fn access_that_cannot_be_revoked_is_an_error_and_the_service_keeps_its_own
             "{setup}"
         );
         assert!(error.starts_with(&problem), "{setup}: {error}");
+        assert!(error.contains("a role of its own"), "{error}");
+        assert!(!error.contains("row-level"), "{error}");
 
-        if user == "authenticated" {
-            postgres.query("ALTER TABLE lock_claims_v1 ENABLE ROW LEVEL SECURITY");
-        } else {
-            let quoted: Vec<_> = error.split('`').collect();
-            postgres.query(&format!("{} {user}; {}", quoted[3], quoted[5]));
-        }
-        create_table(&db).await.unwrap();
+        let service = user.replace("authenticated", "service");
+        follow_advice(&postgres, &error, &service);
+        assert_pays(&log_in(&postgres, &service).await).await;
         postgres.query("DROP TABLE lock_claims_v1");
+    }
+}
+
+#[tokio::test]
+async fn inherited_access_is_an_error_until_it_is_revoked_from_the_role_that_has_it() {
+    let postgres = supabase();
+    migrate(
+        &postgres,
+        "CREATE USER service; GRANT ALL ON lock_claims_v1 TO service;
+         CREATE ROLE readers ROLE anon; GRANT SELECT ON lock_claims_v1 TO readers",
+    );
+    let db = log_in(&postgres, "service").await;
+    let error = create_table(&db).await.unwrap_err().to_string();
+    follow_advice(&postgres, &error, "service");
+
+    let error = create_table(&db).await.unwrap_err().to_string();
+    assert!(error.contains("from the role that has it"), "{error}");
+    postgres.query("REVOKE ALL ON lock_claims_v1 FROM readers");
+    assert_pays(&db).await;
+}
+
+#[tokio::test]
+async fn privileges_that_reach_no_row_are_revoked_if_possible_but_are_no_error() {
+    let postgres = supabase();
+    postgres.query("CREATE USER service");
+    let can_truncate =
+        || postgres.query("SELECT has_table_privilege('anon', 'lock_claims_v1', 'TRUNCATE')");
+    for setup in [
+        "REVOKE SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1 FROM anon, authenticated",
+        "REVOKE USAGE ON SCHEMA public FROM PUBLIC; GRANT USAGE ON SCHEMA public TO owner, service",
+    ] {
+        migrate(&postgres, setup);
+        postgres.query("GRANT SELECT, INSERT, UPDATE, DELETE ON lock_claims_v1 TO service");
+        let db = log_in(&postgres, "service").await;
+        assert_pays(&db).await;
+        assert_eq!(problem(&db).await, None, "{setup}");
+        assert_eq!(can_truncate(), "t");
+        let log = logs::captured();
+        assert!(!log.contains("revoked"), "{log}");
+        postgres.query("DROP TABLE lock_claims_v1");
+    }
+
+    migrate(&postgres, "");
+    assert_pays(&log_in(&postgres, "owner").await).await;
+    assert_eq!((&*can_truncate(), errors()), ("f", 0));
+}
+
+#[tokio::test]
+async fn the_access_is_found_in_a_schema_whose_name_needs_quotes() {
+    let postgres = supabase();
+    postgres.query(&format!(
+        r#"CREATE USER service; CREATE SCHEMA "My.Shop"; ALTER USER service SET search_path = "My.Shop";
+           SET search_path = "My.Shop"; {CREATE_TABLE}
+           GRANT USAGE ON SCHEMA "My.Shop" TO service, anon; GRANT ALL ON lock_claims_v1 TO service, anon, authenticated"#
+    ));
+    let error = create_table(&log_in(&postgres, "service").await).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("is open to anon, so"), "{error}");
+}
+
+#[tokio::test]
+async fn a_role_may_inherit_its_access_from_the_other() {
+    for (heir, other) in [("anon", "authenticated"), ("authenticated", "anon")] {
+        let postgres = supabase();
+        migrate(&postgres, &format!("GRANT {other} TO {heir}"));
+        assert_pays(&log_in(&postgres, "owner").await).await;
+        assert!(!can_read(&postgres, heir).await);
     }
 }
 
