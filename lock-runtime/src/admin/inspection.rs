@@ -9,7 +9,7 @@ use super::Run;
 use crate::database::receipt::{Done, Mark, Receipt, Stored};
 use crate::error::LastRun;
 use crate::key::LockKey;
-use crate::node::{self, Holder, KeyState, Kind, NodeError, latest};
+use crate::node::{self, Holder, KeyState, Kind, MAX_RUNS, NodeError, latest};
 use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, HumanDuration, Rounded, Table};
 
@@ -31,8 +31,8 @@ pub struct Inspection {
     /// Whether a scheduled job is not running, although it has not succeeded for two periods, or for a due time of `cron`
     /// that is over a minute ago.
     pub is_overdue: bool,
-    /// A job's last ten runs, the newest first. An inner job has only those that have ended since its last success, and so
-    /// does a job with a placeholder in its key that is called outside `repeat`.
+    /// A job's last ten runs, the newest first. An inner job has only its latest run that failed or was stopped, until its
+    /// next success, and so does a job with a placeholder in its key that is called outside `repeat`.
     pub runs: Vec<Run>,
     /// How much longer [`repeat`](crate::LockManager::repeat) delays the job, because its last runs did not finish.
     pub delay: Option<Duration>,
@@ -56,6 +56,8 @@ pub struct Inspection {
     pub(super) period: Duration,
     /// How many of `runs` began after the last success.
     pub(super) runs_since_success: usize,
+    /// How many runs the job keeps: ten, or only its latest.
+    pub(super) max_runs: usize,
 }
 
 /// The kind of idempotency record that the `lock_claims_v1` table holds for a key.
@@ -316,6 +318,7 @@ impl Inspection {
             needed,
             period,
             runs_since_success: 0,
+            max_runs: MAX_RUNS,
         }
     }
 

@@ -51,6 +51,9 @@ impl Inspection {
             .take_while(|run| run.outcome != RunOutcome::Succeeded)
             .count();
 
+        if headers.iter().any(|it| matches!(it, Header::After(_))) {
+            self.max_runs = 1;
+        }
         self.is_job |= !self.runs.is_empty() || !headers.is_empty();
         let first_overdue = headers.iter().filter_map(|header| match header {
             Header::Scheduled { overdue, .. } => Some(*overdue),
@@ -97,18 +100,15 @@ impl Inspection {
 
         let mut parts = Vec::new();
         if let Some(last) = since().find(has_failed) {
-            let count = match since().filter(has_failed).count() {
-                1 => "1 failed run".to_owned(),
+            let latest = match since().filter(has_failed).count() {
+                _ if self.max_runs == 1 => "latest failed run".to_owned(),
+                1 => "1 failed run, the latest".to_owned(),
                 count if self.runs_since_success == MAX_RUNS => {
-                    format!("at least {count} failed runs")
+                    format!("at least {count} failed runs, the latest")
                 }
-                count => format!("{count} failed runs"),
+                count => format!("{count} failed runs, the latest"),
             };
-            parts.push(format!(
-                "{count}, the latest {}: {}",
-                began(last),
-                last.outcome
-            ));
+            parts.push(format!("{latest} {}: {}", began(last), last.outcome));
         }
         if let Some(run) = since()
             .next()

@@ -110,7 +110,7 @@ async fn a_job_is_announced_once_and_never_shortens_the_ttl() {
     assert_eq!(server.pttl("{new}:lock-runs") / 86_400_000, 7);
     let commands: Vec<(u64, u64, u64, Vec<String>, String, String)> =
         server.command(&["SLOWLOG", "GET", "10000"]);
-    let is_write = |words: &Vec<String>| words[0] == "EVAL" && words[3] == KEY;
+    let is_write = |words: &Vec<String>| words[0].starts_with("EVAL") && words[3] == KEY;
     assert_eq!(commands.iter().filter(|it| is_write(&it.3)).count(), 1);
 }
 
@@ -122,7 +122,7 @@ async fn sync(user: u8, tick: u64, succeeds: bool) -> anyhow::Result<()> {
 
 /// The clocks disagree with the order of the runs.
 #[tokio::test(start_paused = true)]
-async fn an_inner_job_or_one_with_a_placeholder_has_only_the_failures_since_its_success() {
+async fn an_inner_job_or_one_with_a_placeholder_has_only_its_latest_failure_since_its_success() {
     for (user, is_inner) in [(1, true), (2, false)] {
         let (locks, key) = (pod(), format!("known:{user}"));
         let mut outer_ticks = 0..;
@@ -139,22 +139,38 @@ async fn an_inner_job_or_one_with_a_placeholder_has_only_the_failures_since_its_
             set_clock(time("01 12:00"));
             let runs = locks.inspect(&key).await.unwrap().runs;
             assert!(runs.iter().all(|run| run.outcome == RunOutcome::Failed));
-            runs.len()
+            runs.iter().map(|run| run.started).collect::<Vec<_>>()
         };
 
-        assert_eq!(call("01 13:00", 1, false).await, 1);
-        assert!(row(&locks, &key).await.contains("1 failed run"));
-        assert_eq!(call("01 12:00", 1, true).await, 0);
+        assert_eq!(call("01 13:00", 1, false).await, [time("01 13:00")]);
+        assert_eq!(call("01 12:00", 1, true).await.len(), 0);
         assert!(!row(&locks, &key).await.contains("failed"));
-        assert_eq!(call("01 11:00", 2, false).await, 1);
-        assert_eq!(call("01 10:00", 2, false).await, 2);
-        assert!(row(&locks, &key).await.contains("2 failed runs"));
+        assert_eq!(call("01 11:00", 2, false).await, [time("01 11:00")]);
+        assert_eq!(call("01 10:00", 2, false).await, [time("01 10:00")]);
+        let listed = row(&locks, &key).await;
+        assert!(
+            listed.contains("; latest failed run started 2h"),
+            "{listed}"
+        );
 
-        assert_eq!(call("01 12:00", 2, true).await, 0);
+        assert_eq!(call("01 12:00", 2, true).await.len(), 0);
         locks.clear_last_run(&key).await.unwrap();
         sleep(SECOND).await;
         assert_eq!(locks.inspect(&key).await.unwrap().runs.len(), 0);
     }
+}
+
+#[tokio::test]
+async fn nine_failures_of_a_job_with_a_placeholder_leave_one_run_in_redis() {
+    let fleet = listable(1);
+    let locks = fleet.patient_manager().await;
+    for _ in 0..9 {
+        locks.scope(sync(1, 1, false)).await.unwrap_err();
+    }
+    locks.shutdown(DEADLINE).await;
+
+    let runs = fleet.servers()[0].get("{known:1}:lock-runs").unwrap();
+    assert_eq!(runs.matches("failed").count(), 1, "{runs}");
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ mod repeat;
 mod repeated_inner;
 mod rerun;
 mod restart;
+mod runs_script;
 mod schedule_lines;
 mod silent_database;
 mod standby;

@@ -20,6 +20,17 @@ fn use_release(command: &mut Command) {
     *command = old;
 }
 
+/// Returns the output of the release's `lockctl`.
+fn old_lockctl(fleet: &Fleet, arguments: &str) -> String {
+    let mut command = Command::new(released("lockctl"));
+    command.args(arguments.split(' ')).envs([
+        ("LOCK_NODES", &*fleet.lock_nodes()),
+        ("LOCK_ACCEPT", "no-prefix"),
+        ("LOCK_NODE_TIMEOUT_MS", "5000"),
+    ]);
+    String::from_utf8(command.output().unwrap().stdout).unwrap()
+}
+
 #[tokio::test]
 async fn each_version_reads_the_receipts_of_the_other() {
     let postgres = lock_tests::Postgres::start();
@@ -158,15 +169,7 @@ async fn neither_version_starts_a_job_during_a_pause() {
 async fn each_version_lists_the_runs_of_the_other_in_a_job_that_was_announced() {
     let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
     let locks = fleet.patient_manager().await;
-    let old = |arguments: &str| {
-        let mut command = Command::new(released("lockctl"));
-        command.args(arguments.split(' ')).envs([
-            ("LOCK_NODES", &*fleet.lock_nodes()),
-            ("LOCK_ACCEPT", "no-prefix"),
-            ("LOCK_NODE_TIMEOUT_MS", "5000"),
-        ]);
-        String::from_utf8(command.output().unwrap().stdout).unwrap()
-    };
+    let old = |arguments| old_lockctl(&fleet, arguments);
     let job = locks.lock("job").cron("0 0 29 2 *");
     let job = job.catch_up(Duration::from_secs(1));
     tokio::spawn(locks.repeat(move || job.clone().run(async |_| ())));
@@ -188,6 +191,29 @@ async fn each_version_lists_the_runs_of_the_other_in_a_job_that_was_announced() 
     let listing = locks.list("job", 1).await.unwrap();
     assert!(listing.to_string().contains("2 failed runs"), "{listing}");
     assert!(listing.locks[0].is_scheduled);
+}
+
+#[tokio::test]
+async fn each_version_lists_the_latest_failure_of_an_inner_job() {
+    let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
+    let earlier = (1..=9).map(|id| format!("\n1 {id:032} 1 - {id} 5 failed web"));
+    let runs: String = ["1 @after -".to_owned()]
+        .into_iter()
+        .chain(earlier)
+        .collect();
+    fleet.servers()[0].command::<()>(&["SET", "{inner}:lock-runs", &runs, "EX", "600"]);
+    let locks = fleet.patient_manager().await;
+    let listing = locks.list("inner", 1).await.unwrap();
+    assert_eq!(listing.locks[0].runs.len(), 9);
+
+    let inner = locks.lock("inner").tick(1);
+    let outer = locks.lock("outer").tick(1);
+    let failed = outer.run(|_| inner.run(async |_| Err::<(), _>(())));
+    failed.await.unwrap().unwrap().unwrap_err();
+    eventually(DEADLINE, "only the latest is left", || {
+        old_lockctl(&fleet, "list inner").contains("1 failed run")
+    })
+    .await;
 }
 
 #[tokio::test]

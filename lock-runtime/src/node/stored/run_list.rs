@@ -22,7 +22,7 @@ pub(crate) enum Header {
         /// When the job is overdue if it does not succeed with this schedule.
         overdue: SystemTime,
     },
-    /// The job stores only its runs without a success. They follow the success with this id, which is `-` for none.
+    /// The job stores only its latest run without a success. That follows the success with this id, which is `-` for none.
     After(String),
 }
 
@@ -130,6 +130,9 @@ impl RunList {
                 None => self.runs.push(run.clone()),
             }
         }
-        self.runs.drain(..self.runs.len().saturating_sub(MAX_RUNS));
+        // An operator's clearing writes that header for any job, but adds no run.
+        let keeps_latest = update.run.is_some() && matches!(self.header, Some(After(_)));
+        let kept = if keeps_latest { 1 } else { MAX_RUNS };
+        self.runs.drain(..self.runs.len().saturating_sub(kept));
     }
 }

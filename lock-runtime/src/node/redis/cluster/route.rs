@@ -7,6 +7,7 @@
 //! if that server redirects the acquire, it redirects the release in the same way. A release that does not reach the
 //! right server in time is retried until the lock expires.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -202,9 +203,19 @@ impl Route<'_> {
         commands: &Pipeline,
         deadline: Deadline,
     ) -> Result<(Arc<Server>, Vec<Result<Value, NodeError>>), NodeError> {
+        self.send_with(|_| commands, deadline).await
+    }
+
+    /// Like [`send`](Self::send), for a pipeline that depends on the server.
+    pub(in crate::node::redis) async fn send_with<P: Borrow<Pipeline>>(
+        &mut self,
+        commands_for: impl Fn(&Server) -> P,
+        deadline: Deadline,
+    ) -> Result<(Arc<Server>, Vec<Result<Value, NodeError>>), NodeError> {
         loop {
             let (server, is_asking) = self.server(deadline).await?;
-            let answers = send_each(&server, is_asking, commands).await?;
+            let commands = commands_for(&server);
+            let answers = send_each(&server, is_asking, commands.borrow()).await?;
             match answers.first() {
                 Some(Err(error)) if self.follow(error, deadline).await => {}
                 _ => return Ok((server, answers)),

@@ -24,13 +24,18 @@ impl Script {
         &self.hash
     }
 
-    /// Starts an `EVAL` or `EVALSHA` command for this script. The caller appends the keys and arguments.
-    fn call(&self, sends_source: bool) -> Packed {
-        let (name, script) = if sends_source {
+    /// The first two words of a command that calls this script.
+    pub(super) fn words(&self, sends_source: bool) -> (&'static str, &str) {
+        if sends_source {
             ("EVAL", self.source)
         } else {
             ("EVALSHA", self.hash())
-        };
+        }
+    }
+
+    /// Starts an `EVAL` or `EVALSHA` command for this script. The caller appends the keys and arguments.
+    fn call(&self, sends_source: bool) -> Packed {
+        let (name, script) = self.words(sends_source);
         let mut command = command(name);
         command.arg(script);
         command

@@ -40,7 +40,9 @@ end
 if id and not is_known then
   table.insert(runs, line)
 end
-local last_runs = table.concat(runs, '\n', math.max(1, #runs - MAX_RUNS + 1))
+local keeps_latest = id and string.find(header, '^1 @after ')
+local kept = keeps_latest and 1 or MAX_RUNS
+local last_runs = table.concat(runs, '\n', math.max(1, #runs - kept + 1))
 local updated = header .. (header ~= '' and last_runs ~= '' and '\n' or '') .. last_runs
 if updated == '' then
   return 0
