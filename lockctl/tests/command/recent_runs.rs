@@ -77,12 +77,12 @@ fn the_delay_after_crashes_is_shown() {
 
     for command in ["lockctl list", "lockctl inspect k"] {
         let (text, _) = site.assert(command, 0);
-        assert!(text.contains("`repeat` may run it again in 1"), "{text}");
+        assert!(text.contains("`repeat` may run it again in "), "{text}");
     }
     let lock = site.json("inspect k", 0);
     for field in ["job", "scheduled", "overdue"] {
         assert_eq!(lock[field], true, "{field}");
     }
     let delay = lock["delay_ms"].as_u64().unwrap();
-    assert!((600_000..=960_000).contains(&delay), "{delay}");
+    assert!((600_000..=1_440_000).contains(&delay), "{delay}");
 }

@@ -14,7 +14,7 @@ const IS_FIXED: &str = "LOCK_TEST_IS_FIXED";
 
 /// The process of a replica. Once the job is fixed, its clock has skipped the longest delay.
 async fn serve(is_fixed: bool) {
-    let skipped = Duration::from_mins(16) * is_fixed.into();
+    let skipped = Duration::from_mins(24) * is_fixed.into();
     let locks = LockManagerBuilder::from_env().unwrap().prefix("");
     let locks = locks.wall_clock(move || SystemTime::now() + skipped);
     let locks = locks.build().unwrap();

@@ -1,5 +1,6 @@
 //! The runs of crashed processes are written directly to in-memory nodes. Time is paused.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,6 +8,8 @@ use lock_tests::logs;
 use tokio::time::{Instant, sleep};
 
 use crate::node::{Run, RunOutcome, RunsUpdate};
+use crate::quorum::Crashes;
+use crate::util::fmt::HumanDuration;
 use crate::{LockManager, LockRequest, Once};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -80,6 +83,22 @@ impl Site {
         self.starts.lock().unwrap().clone()
     }
 
+    /// The delay after the latest stored run, in whole seconds. It is `shortest`, or up to half as long again.
+    async fn delay(&self, shortest: u64) -> u64 {
+        sleep(Duration::ZERO).await;
+        let runs = self
+            .locks
+            .inner
+            .quorum
+            .runs_of_majority(&"job".into())
+            .await;
+        let runs = runs.unwrap();
+        let crashes = Crashes::find(&runs, None, None, runs[0].started);
+        let delay = crashes.map_or_default(|it| it.left).as_secs();
+        assert!((shortest..=shortest * 3 / 2).contains(&delay), "{delay}");
+        delay
+    }
+
     async fn row(&self) -> String {
         self.locks.list("job", 1).await.unwrap().to_string()
     }
@@ -96,10 +115,11 @@ fn logged(name: &str, text: &str) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn the_delay_begins_with_the_third_crash_and_grows_twice() {
-    for (crashes, start) in [(1, 0), (2, 0), (3, 60), (4, 240), (5, 960), (12, 960)] {
+    for (crashes, shortest) in [(1, 0), (2, 0), (3, 60), (4, 240), (5, 960), (12, 960)] {
         for is_cron in [false, true] {
             let site = Site::new();
             site.crash(crashes);
+            let start = site.delay(shortest).await;
             for _replica in 0..100 {
                 let job = is_cron.then(|| site.cron("@daily"));
                 site.repeat(job.unwrap_or_else(|| site.daily()));
@@ -111,10 +131,25 @@ async fn the_delay_begins_with_the_third_crash_and_grows_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn jobs_that_one_crash_has_killed_do_not_start_together_again() {
+    let mut starts = BTreeSet::new();
+    for _job in 0..20 {
+        let site = Site::new();
+        site.crash(5);
+        site.repeat(site.daily());
+        starts.extend(site.starts_after(HOUR).await);
+        site.locks.shutdown(SECOND).await;
+    }
+    assert!(starts.len() > 10, "{starts:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() {
     logs::capture_shared();
     let site = Site::new();
     site.crash(4);
+    let delay = site.delay(240).await;
+    let left_after = |seconds| HumanDuration(Duration::from_secs(delay - seconds));
     sleep(MINUTE).await;
 
     // The other job makes the closure call this one every second.
@@ -130,13 +165,15 @@ async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() 
     }));
     sleep(MINUTE).await;
     let row = site.row().await;
-    assert!(row.contains("`repeat` may run it again in 2m"), "{row}");
+    let listed = format!("`repeat` may run it again in {}", left_after(120));
+    assert!(row.contains(&listed), "{row}");
 
-    assert_eq!(site.starts_after(HOUR).await, [240]);
+    assert_eq!(site.starts_after(HOUR).await, [delay]);
     let [line] = &logged("listed-job", "ERROR")[..] else {
         panic!("{}", logs::captured())
     };
-    for part in ["job is delayed", "runs=4", "delay=3m"] {
+    let logged_delay = format!("delay={}", left_after(60));
+    for part in ["job is delayed", "runs=4", &logged_delay] {
         assert!(line.contains(part), "{line}");
     }
     assert!(!site.row().await.contains("delayed"));
@@ -195,21 +232,21 @@ async fn a_wrong_clock_neither_extends_the_delay_nor_hides_later_crashes() {
     for _ in 0..3 {
         site.store(RunOutcome::Running, site.now() + DAY);
     }
+    let delay = site.delay(60).await;
     site.repeat(site.daily());
-    assert_eq!(site.starts_after(HOUR).await, [60]);
+    assert_eq!(site.starts_after(HOUR).await, [delay]);
 
     let site = Site::new();
     site.store(RunOutcome::Failed, site.now() + DAY);
     site.crash(3);
+    let delay = site.delay(60).await;
     site.repeat(site.daily());
-    assert_eq!(site.starts_after(HOUR).await, [60]);
+    assert_eq!(site.starts_after(HOUR).await, [delay]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_lifts_one_delay_of_a_cron_job() {
-    for (is_cron, crashes_again, start) in
-        [(true, false, 10), (true, true, 970), (false, false, 960)]
-    {
+    for (is_cron, crashes_again) in [(true, false), (true, true), (false, false)] {
         let site = Site::new();
         site.crash(5);
         let job = is_cron.then(|| site.cron("@daily"));
@@ -228,6 +265,11 @@ async fn a_request_lifts_one_delay_of_a_cron_job() {
             // This replica calls its job while the request is known.
             site.repeat(site.daily());
         }
+        let start = match (is_cron, crashes_again) {
+            (true, false) => 10,
+            (true, true) => 10 + site.delay(960).await,
+            (false, _) => site.delay(960).await,
+        };
         drop(other);
         let starts = site.starts_after(HOUR).await;
         assert_eq!(starts, [start], "{is_cron} {crashes_again}");
@@ -247,10 +289,11 @@ async fn each_due_time_whose_window_closes_meanwhile_is_logged() {
 
     let site = Site::new();
     site.crash(5);
+    let delay = site.delay(960).await;
     site.repeat(site.cron("*/5 * * * *").name("missed-job"));
     assert_eq!(site.starts_after(15 * MINUTE + SECOND).await, [0; 0]);
     assert_eq!(logged("missed-job", "job missed a due time").len(), 1 + 3);
-    assert_eq!(site.starts_after(2 * MINUTE).await, [960]);
+    assert_eq!(site.starts_after(10 * MINUTE).await[0], delay);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,12 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use crate::error::LastRun;
 use crate::node::{Run, RunOutcome};
+use crate::util::hash::stable_hash;
 use crate::util::wall_clock::span;
 
 /// How many crashes in a row are taken over at once.
 const FREE_CRASHES: usize = 2;
 
-/// The time from the start of each further crashed run until the next run. The last one repeats.
+/// The shortest time from the start of each further crashed run until the next run. The last one repeats.
 const DELAYS: [Duration; 3] = [
     Duration::from_mins(1),
     Duration::from_mins(4),
@@ -20,7 +21,7 @@ const DELAYS: [Duration; 3] = [
 pub(crate) struct Crashes<'a> {
     pub(crate) count: usize,
     pub(crate) latest: &'a Run,
-    /// The rest of the delay. It is at most one of [`DELAYS`], even if the clock of the latest run was ahead.
+    /// The rest of the delay. It is at most the whole delay, even if the clock of the latest run was ahead.
     pub(crate) left: Duration,
 }
 
@@ -40,7 +41,7 @@ impl<'a> Crashes<'a> {
         let step = count.checked_sub(FREE_CRASHES + 1)?.min(DELAYS.len() - 1);
 
         let latest = since.first()?;
-        let left = DELAYS[step].saturating_sub(span(latest.started, now));
+        let left = lengthened(DELAYS[step], latest).saturating_sub(span(latest.started, now));
         let is_requested = requested_at.is_some_and(|it| latest.started < it);
         (!left.is_zero() && !is_requested).then_some(Self {
             count,
@@ -48,4 +49,11 @@ impl<'a> Crashes<'a> {
             left,
         })
     }
+}
+
+/// Adds up to half of `delay`, so that jobs which one crash has killed do not start together again. The amount depends only on
+/// the `crashed` run, so all replicas and `lockctl` agree on it.
+fn lengthened(delay: Duration, crashed: &Run) -> Duration {
+    let hash = stable_hash(&crashed.owner.to_string(), "");
+    delay + Duration::from_secs(hash % (delay.as_secs() / 2))
 }
