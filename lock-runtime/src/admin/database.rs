@@ -173,7 +173,7 @@ impl<D: Database> WithDatabase<D> {
     /// - [`Busy`](LockError::Busy) if the lock is held, because the function may be running.
     /// - [`InvalidCall`](LockError::InvalidCall) if the idempotency record is a job run.
     /// - [`NoQuorum`](LockError::NoQuorum) if too few nodes respond, and the table has an in-doubt marker or no record for
-    ///   the key. Only the nodes can tell whether a marker's function is still running.
+    ///   the key. A marker's function can outlive its lock, so **make sure that it has ended before you try again**.
     pub async fn clear_result(&self, key: impl Into<LockKey>) -> Result<Cleared, LockError> {
         opaque_future(self.clear(Clear::Result, key.into())).await
     }
@@ -213,7 +213,7 @@ impl<D: Database> WithDatabase<D> {
             return Err(LockError::invalid_call(&key, reason));
         }
         if lock.receipt == Some(ReceiptKind::Mark) && status != LockStatus::Free {
-            let reason = "its in-doubt marker is not cleared, because too few lock nodes confirm that its function has ended; try again when Redis is back";
+            let reason = "its in-doubt marker is not cleared, because too few lock nodes respond; its function can still be running even without its lock, so make sure that it has ended, and only then try again when Redis is back";
             return Err(LockError::no_quorum(&key, reason, Vec::new()));
         }
         if let Some(seen) = &seen {

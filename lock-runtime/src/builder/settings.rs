@@ -27,7 +27,7 @@ impl<R> LockRequest<R> {
     /// takes only permit 0, so it does not exclude holders of the other permits.
     ///
     /// With a number out of range, or with several keys, `fenced`, `remember`, a transaction or a schedule, the call
-    /// returns [`InvalidCall`](crate::LockError::InvalidCall).
+    /// returns [`InvalidCall`](crate::LockError::InvalidCall). Take the permit inside the body of such a call instead.
     ///
     /// Each permit is an ordinary lock, and permit 0 is the plain key. A rollout that adds or changes `permits`
     /// therefore never admits more calls than the larger of the two limits. A waiting process repeatedly queries all

@@ -2,11 +2,12 @@
 
 use crate::site::Site;
 
+const PAGE: &str = include_str!("../../../docs/reference/lockctl.md");
+
 /// Runs `script` in an empty folder that stands in for the printed paths. There, `job` runs the printed line, and
 /// `provide PROGRAM CODE` creates a program.
 fn output_of(schedule: &str, script: &str) -> String {
-    let page = include_str!("../../../docs/reference/lockctl.md");
-    let line = page.lines().find_map(|line| line.strip_prefix(schedule));
+    let line = PAGE.lines().find_map(|line| line.strip_prefix(schedule));
     // This makes the job due now, and not again during the test.
     let hour = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() / 3600 % 24;
     let line = line.unwrap().replace(schedule, &format!("0 {hour} * * *"));
@@ -43,4 +44,22 @@ fn a_failed_dump_keeps_the_last_backup_and_runs_again() {
         provide pg_dump 'echo half; exit 3'; job || echo $?; gunzip < shop.gz
         provide pg_dump 'echo new'; job; gunzip < shop.gz";
     assert_eq!(output_of("0 4 * * *", script), "3\nold\nnew\n");
+}
+
+#[test]
+fn a_script_keeps_a_command_with_single_quotes_inside_the_lock() {
+    let (_, script) = PAGE.split_once("```sh\n#!/bin/sh\n").unwrap();
+    let (script, _) = script.split_once("```").unwrap();
+    let script = format!(
+        r#"provide close-orders "$(cat <<'END'
+{}END
+)"
+        provide psql 'echo "$3" >> steps'; provide notify 'echo notified >> steps'
+        job; job; cat steps"#,
+        script.replace("/srv/shop", ".")
+    );
+    assert_eq!(
+        output_of("0 5 * * *", &script),
+        "UPDATE orders SET state = 'closed' WHERE state = 'paid'\nnotified\n"
+    );
 }

@@ -113,3 +113,25 @@ async fn each_shape_replays_the_result_of_the_plain_function() {
     let last = alone().scope(with_namesakes_of_the_pool(db(), 7, id(), 30));
     assert_eq!(last.await.unwrap().unwrap(), "plain again");
 }
+
+/// The reference gives this remedy for a `PATCH` that can leave out a field or set it to `null`.
+#[tokio::test]
+async fn a_missing_field_and_a_null_are_one_request_unless_an_enum_names_them() {
+    #[distributed_lock(once_per = "patch:{id}", database = db, transaction = _tx)]
+    async fn patch(db: &SqlitePool, id: u8, note: impl Serialize) -> Result<(), Error> {
+        Ok(())
+    }
+    #[derive(Serialize)]
+    enum Note {
+        Keep,
+        Clear,
+    }
+
+    let (db, locks) = (sqlite().await, alone());
+    for note in [None, Some(None::<u8>)] {
+        locks.scope(patch(&db, 1, note)).await.unwrap();
+    }
+    locks.scope(patch(&db, 2, Note::Keep)).await.unwrap();
+    let error = lock_error(locks.scope(patch(&db, 2, Note::Clear)).await);
+    assert_matches!(error, LockError::Conflict { .. });
+}

@@ -2,6 +2,7 @@
 
 mod preempted;
 mod servers;
+mod stacked;
 mod stress;
 
 use futures_util::future::{join_all, try_join_all};

@@ -73,9 +73,27 @@ async fn it_pays_late_and_once_after_a_crash_of_the_database_and_an_outage() {
 #[tokio::test]
 async fn the_upgrade_step_skips_the_week_that_is_already_paid() {
     let (postgres, db) = start().await;
-    postgres.query(sql_after(CHANGELOG, "If you have copied [the payroll job]"));
+    assert!(CHANGELOG.contains("job-patterns.md#record-the-weeks-that-are-paid"));
+    postgres.query(sql_after(PAGE, "every second week"));
+    postgres.query(sql_after(PAGE, "# Record the weeks that are paid"));
     for day in [3, 17] {
         call(&db, day).await.unwrap();
     }
     assert_eq!(paid(&postgres), "2025-01-13");
+}
+
+/// The statement must insert the rows that the job would have inserted for the due dates 18 December and 1 January.
+#[tokio::test]
+async fn the_statement_for_paid_weeks_works_for_any_first_week() {
+    let (postgres, _) = with_table().await;
+    let statement = sql_after(PAGE, "# Record the weeks that are paid");
+    for first_week in FIRST_WEEK - 20..FIRST_WEEK + 20 {
+        postgres.query("DELETE FROM payrolls");
+        let statement = statement.replace("20087", &first_week.to_string());
+        postgres.query(&format!("{statement} {statement}"));
+
+        let week = |day: i32| first_week + 7 * (day - first_week).div_euclid(7);
+        let rows = postgres.query("SELECT week - date 'epoch' FROM payrolls ORDER BY week");
+        assert_eq!(rows, format!("{}\n{}", week(20_075), week(20_089)));
+    }
 }
