@@ -287,6 +287,26 @@ fn a_timestamp_tick_is_kept_for_400_days_and_any_number_for_eight() {
     }
 }
 
+#[test]
+fn a_job_switches_from_a_number_to_a_timestamp_as_printed() {
+    let page = include_str!("../../../docs/operations/rollouts.md");
+    let mut lines = page.lines().map(str::trim);
+    let record = lines.find(|line| line.contains("--key job:invoices --tick"));
+    for (number, needs_clearing) in [("12", false), ("20250101030000", true)] {
+        let site = Site::start(1);
+        let job = |tick: &str| format!("lockctl run --key job:invoices --tick {tick} -- echo ran");
+        site.assert(&job(number), 0);
+        if needs_clearing {
+            site.assert("lockctl rerun job:invoices --yes", 0);
+        }
+        site.assert(&record.unwrap().replace("2027", "2025"), 0);
+
+        assert_eq!(site.assert(&job("2025-01-01T00:00:00Z"), 0).0, "");
+        assert_eq!(site.assert(&job("2025-02-01T00:00:00Z"), 0).0, "ran\n");
+        site.assert(&job("1"), 64);
+    }
+}
+
 /// The upgrade steps rely on this.
 #[test]
 fn recording_a_tick_again_extends_its_record() {
