@@ -287,5 +287,8 @@ async fn callers_of_one_process_share_the_answer_that_a_tick_is_done() {
     let mut results = futures_util::future::join_all(calls).await;
     results.pop().unwrap().expect("another tick");
     results.into_iter().for_each(assert_done);
-    assert_eq!(server.command_stats()["evalsha"], 2);
+
+    // Each tick is requested once, and the second one writes its start and its end.
+    locks.shutdown(DEADLINE).await;
+    assert_eq!(server.command_stats()["evalsha"], 2 + 2);
 }
