@@ -1,6 +1,6 @@
 //! A logger cannot change what a call does, and users' text cannot forge or flood its lines.
 
-use crate::jobs::pods::{MINUTE, SECOND, SUCCESSES, begun, pod, until, work};
+use crate::jobs::support::{MINUTE, SECOND, SUCCESSES, begun, pod, until, work};
 use lock_runtime::{LockError, distributed_lock};
 use lock_tests::Postgres;
 use std::io;
@@ -140,7 +140,7 @@ async fn the_collected_errors_of_many_jobs_are_cut_off() {
         errors.is_empty().then_some(()).ok_or(errors)
     }));
     until("01 00:01").await;
-    let lines = crate::jobs::pods::logged("job failed");
+    let lines = crate::jobs::support::logged("job failed");
     assert_eq!(lines.len(), 100);
     for line in lines {
         assert!(line.len() < 5_000 && line.contains("more bytes)"), "{line}");

@@ -1,7 +1,7 @@
 //! `repeat` with closures that do more than call one job.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager, distributed_lock};
 use lock_tests::logs;
 use std::time::Duration;

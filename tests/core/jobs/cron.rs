@@ -3,7 +3,7 @@
 mod dialects;
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{Cron, LockError, LockManager, distributed_lock};
 use std::assert_matches;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};

@@ -1,6 +1,6 @@
 //! A job can stop early for a shutdown, and the log says how that run has ended.
 
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{Lease, LockManager, LockRequest, Once, Repeat};
 use lock_tests::logs;
 use std::sync::Arc;

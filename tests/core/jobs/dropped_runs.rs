@@ -1,7 +1,7 @@
 //! The log says how a run has ended if `repeat` is dropped, or does not see that end.
 
 use super::deploy::{GRACE, assert_lines, at_the_due_time, nightly, repeat};
-use super::pods::*;
+use super::support::*;
 use std::future::pending;
 use tokio::spawn;
 use tokio::time::{sleep, timeout};

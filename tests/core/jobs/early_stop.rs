@@ -1,6 +1,6 @@
 //! A job that returns `Ok` after it has seen a shutdown does not count as done, so another replica runs it.
 
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{Lease, LockError, LockManager, distributed_lock, installed};
 use lock_tests::logs;
 use std::assert_matches;

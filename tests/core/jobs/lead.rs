@@ -1,7 +1,7 @@
 //! `lead`: one replica runs the task, and the others stand by.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet};
 use std::assert_matches;

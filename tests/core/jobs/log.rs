@@ -1,6 +1,6 @@
 //! The log tells an operator whether a job ran, and what happens after a failure.
 
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, distributed_lock};
 use lock_tests::logs;
 use tokio::spawn;

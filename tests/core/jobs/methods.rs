@@ -1,7 +1,7 @@
 //! A `&self` method is a job or a leader in one line.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, Term, distributed_lock};
 use lock_tests::logs;
 use std::assert_matches;

@@ -1,6 +1,6 @@
 //! Which due times a starting replica logs as missed. Time is paused.
 
-use super::pods::*;
+use super::support::*;
 use lock_runtime::LockManager;
 use lock_tests::logs;
 

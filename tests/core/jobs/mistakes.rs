@@ -1,7 +1,7 @@
 //! No job is skipped for days in silence, and none runs again because its record has ended.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager, Tick};
 use lock_tests::{Fleet, logs};
 use std::assert_matches;

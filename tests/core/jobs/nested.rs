@@ -1,7 +1,7 @@
 //! A job inside a job: the outer run is no success while the inner one has work left.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager, LockRequest, Once, distributed_lock};
 use lock_tests::logs;
 use std::assert_matches;

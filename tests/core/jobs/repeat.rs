@@ -1,7 +1,7 @@
 //! When `repeat` calls its closure.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager, LockRequest, Once, Repeat, distributed_lock};
 use lock_tests::{DEADLINE, Fleet, eventually, logs, stays};
 use std::assert_matches;

@@ -1,7 +1,7 @@
 //! `request_run`: an operator starts a job that has failed or was missed.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager};
 use std::assert_matches;
 use tokio::spawn;

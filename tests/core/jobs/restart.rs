@@ -1,7 +1,7 @@
 //! `lead(…).restart()`: a replica stands by again after its task has failed.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager, RestartingLead, Term};
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
 use std::assert_matches;

@@ -1,7 +1,7 @@
 //! How `repeat` and `lead` wait between their calls if something is unusual.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockError, LockManager};
 use lock_tests::{DEADLINE, Fleet, Mode, RedisServer, eventually, stays};
 use std::assert_matches;

@@ -1,7 +1,7 @@
 //! A run that hangs, or that kills its process, shows in the log of every replica that can know about it.
 
 use super::TTL;
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockManager, LockRequest, Once};
 use lock_tests::{DEADLINE, Fleet, eventually, logs};
 use std::future::pending;

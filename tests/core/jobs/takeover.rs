@@ -1,6 +1,6 @@
 //! After a failed run, another replica gets the next attempt, because the fault may be in the failing replica.
 
-use super::pods::*;
+use super::support::*;
 use lock_runtime::{LockRequest, Once};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -18,7 +18,7 @@ mod month {
 
 /// 03:00 in Berlin is 02:00 in UTC.
 mod cron {
-    use crate::jobs::pods::{work as send_all_open_invoices, *};
+    use crate::jobs::support::{work as send_all_open_invoices, *};
     include!("cron.rs");
 
     #[tokio::test(start_paused = true)]
@@ -64,7 +64,7 @@ mod cron {
 }
 
 mod setting {
-    use crate::jobs::pods::{work as send_all_digests, *};
+    use crate::jobs::support::{work as send_all_digests, *};
     include!("setting.rs");
 
     fn at(time: &str) -> Cron {
@@ -128,7 +128,7 @@ mod setting {
 }
 
 mod scheduler {
-    use crate::jobs::pods::{work as send_all_open_invoices, *};
+    use crate::jobs::support::{work as send_all_open_invoices, *};
     include!("scheduler.rs");
 
     #[tokio::test(start_paused = true)]
@@ -158,7 +158,7 @@ mod scheduler {
 }
 
 mod exclusive {
-    use crate::jobs::pods::*;
+    use crate::jobs::support::*;
     use std::sync::atomic::{AtomicU32, Ordering};
     include!("exclusive.rs");
 
@@ -192,7 +192,7 @@ mod exclusive {
 }
 
 mod leader {
-    use crate::jobs::pods::*;
+    use crate::jobs::support::*;
     include!("leader.rs");
 
     async fn consume(_fence: u64) -> std::io::Result<()> {
@@ -241,7 +241,7 @@ mod leader {
 
 mod sequence {
     use self::{step as import, step as report};
-    use crate::jobs::pods::*;
+    use crate::jobs::support::*;
     include!("sequence.rs");
 
     async fn step() -> anyhow::Result<()> {
@@ -262,7 +262,7 @@ mod sequence {
 }
 
 mod reports {
-    use crate::jobs::pods::*;
+    use crate::jobs::support::*;
     use std::cell::RefCell;
     include!("reports.rs");
 

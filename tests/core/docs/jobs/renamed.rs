@@ -1,6 +1,6 @@
 //! A rollout changes a job's key, as in `docs/operations/rollouts.md`. Old and new replicas run side by side.
 
-use crate::jobs::pods::*;
+use crate::jobs::support::*;
 use lock_runtime::{LockManager, LockRequest, Once};
 
 type Schedule = fn(LockRequest) -> LockRequest<Once>;

@@ -1,8 +1,8 @@
 //! Which jobs `list` knows: those that `repeat` has scheduled, and the failures of jobs that store no successes.
 
 use super::TTL;
-use super::pods::*;
 use super::recent_runs::listable;
+use super::support::*;
 use lock_runtime::admin::RunOutcome;
 use lock_runtime::{LockError, LockManager, LockRequest, Once, distributed_lock};
 use lock_tests::{DEADLINE, eventually, logs};
