@@ -24,6 +24,10 @@ pub(super) enum Situation {
     VoteGranted,
     ChangeReported,
     ForceReleased,
+    /// An operator paused a lock while a client held one.
+    PausedWhileHeld,
+    /// An operator shortened a pause.
+    Resumed,
     JobSucceeded,
     /// A call found that its job was done.
     JobSkipped,
@@ -152,6 +156,11 @@ impl Coverage {
     pub(super) fn assert_background(&self) {
         use Situation::{AcquiredAfterFaults, FollowedOwnRelease, HandedOver, Lost};
         self.assert_has(&[FollowedOwnRelease, HandedOver, Lost, AcquiredAfterFaults]);
+    }
+
+    pub(super) fn assert_operator_pauses(&self) {
+        use Situation::{AcquiredAfterFaults, Lost, PausedWhileHeld, Resumed};
+        self.assert_has(&[PausedWhileHeld, Resumed, Lost, AcquiredAfterFaults]);
     }
 
     pub(super) fn count(&self, situation: Situation) -> u64 {

@@ -33,7 +33,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coverage::Coverage;
-use scenario::{BACKGROUND, JOBS, Mutant, NEW_DEPLOYMENTS, PERMITS};
+use scenario::{BACKGROUND, JOBS, Mutant, NEW_DEPLOYMENTS, OPERATOR_PAUSES, PERMITS};
 use world::{Outcome, run};
 
 /// The seeds of the plain-lock worlds to run if `LOCK_SEED` is not set. `scripts/prove` runs more.
@@ -245,6 +245,17 @@ fn no_schedule_exceeds_the_permits() {
 #[test]
 fn no_schedule_breaks_a_release_in_the_background() {
     run_worlds(BACKGROUND, 0..40, Coverage::assert_background);
+}
+
+#[test]
+fn no_schedule_overlaps_a_holder_that_was_paused() {
+    run_worlds(OPERATOR_PAUSES, 0..60, Coverage::assert_operator_pauses);
+}
+
+#[test]
+fn a_resume_that_frees_the_key_is_detected() {
+    let seeds = OPERATOR_PAUSES..OPERATOR_PAUSES + 60;
+    assert_detected(Mutant::ResumeFreesTheKey, seeds, "two holders");
 }
 
 #[test]

@@ -16,7 +16,8 @@ use super::scenario::ALL_NODES_VOTE;
 use super::server::{AnswerResult, ServerAnswer, ServerRequest, Subscription};
 use crate::node::{
     Action, Answer, Deadline, ForceReleaseRequest, Holder, KeyState, Lag, Node, NodeCommand,
-    NodeError, Pending, Position, ReplyTo, ShardId, Survey, VotingState, WaiterId, Watched,
+    NodeError, PauseChange, Pending, Position, ReplyTo, ShardId, Survey, VotingState, WaiterId,
+    Watched,
 };
 use crate::util::mutex::Locked;
 
@@ -352,6 +353,20 @@ impl Node for SimulatedNode {
                 ServerAnswer::State(state) => Ok(*state),
                 other => unexpected(&other),
             }
+        })
+    }
+
+    fn pause(
+        self: Arc<Self>,
+        key: Arc<str>,
+        change: PauseChange,
+        time: Duration,
+        _: Deadline,
+    ) -> Pending<Option<Holder>> {
+        Box::pin(async move {
+            self.connect().await?;
+            self.ask_holder(ServerRequest::Pause(key, change, time))
+                .await
         })
     }
 

@@ -59,6 +59,9 @@ pub(super) const PERMITS: u64 = 6_000_000;
 /// The first seed of the worlds in which most calls release their locks in the background.
 pub(super) const BACKGROUND: u64 = 7_000_000;
 
+/// The first seed of the worlds in which an operator pauses and resumes locks.
+pub(super) const OPERATOR_PAUSES: u64 = 8_000_000;
+
 /// The prefix of keys that only one worker uses. The servers refuse the first attempt to release such a key, as if they
 /// did not have the script.
 pub(super) const OWN_KEY_PREFIX: &str = "own-";
@@ -80,6 +83,8 @@ pub(super) enum Mutant {
     KeysNeverExpire,
     ForceReleaseDeletesTheLock,
     ForceReleaseDoesNothing,
+    /// `resume` ends a pause at once, although the stopped holder may still use its lease.
+    ResumeFreesTheKey,
     /// A node stores a last-run record only if the job holds the lock on that node.
     RecordsNeedTheLock,
     OlderRecordsReplaceNewer,
@@ -293,13 +298,18 @@ impl Scenario {
         (PERMITS..BACKGROUND).contains(&self.seed)
     }
 
+    pub(super) fn has_operator_pauses(&self) -> bool {
+        self.seed >= OPERATOR_PAUSES
+    }
+
     pub(super) fn has_crowd(&self) -> bool {
         self.seed % 5 == 4
     }
 
     /// Whether most calls release in the background, as in the [`BACKGROUND`] worlds and half of those with permits.
     pub(super) fn releases_in_background(&self) -> bool {
-        self.seed >= BACKGROUND || self.has_permits() && self.seed.is_multiple_of(2)
+        (BACKGROUND..OPERATOR_PAUSES).contains(&self.seed)
+            || self.has_permits() && self.seed.is_multiple_of(2)
     }
 
     /// Returns the name under which the nodes store the key or permit with this index.

@@ -14,7 +14,7 @@ use super::scenario::{Mutant, OWN_KEY_PREFIX, Scenario};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
     Action, Answer, Deadline, Fence, ForceReleaseRequest, Holder, KeyState, MemoryNode, Node,
-    NodeCommand, NodeError, Ownership, Pending, ReplyTo, StoredValue, Token,
+    NodeCommand, NodeError, Ownership, PauseChange, Pending, ReplyTo, StoredValue, Token,
 };
 
 #[derive(Clone, Debug)]
@@ -27,6 +27,7 @@ pub(super) enum ServerRequest {
     Survey(Arc<[Arc<str>]>, Vec<Subscription>),
     Ping,
     ForceRelease(Arc<ForceReleaseRequest>),
+    Pause(Arc<str>, PauseChange, Duration),
     LastVote,
     GrantVote,
 }
@@ -48,6 +49,8 @@ impl ServerRequest {
             Self::Survey(..) => "survey",
             Self::Ping => "ping",
             Self::ForceRelease(_) => "force release",
+            Self::Pause(_, PauseChange::Set, _) => "pause",
+            Self::Pause(_, PauseChange::Shorten, _) => "resume",
             Self::LastVote => "last vote",
             Self::GrantVote => "grant vote",
         }
@@ -229,6 +232,18 @@ impl Server {
                     deadline: no_wait(),
                 };
                 self.force_release(request).map(ServerAnswer::Holder)
+            }
+            ServerRequest::Pause(key, change, time) => {
+                let is_freed =
+                    *change == PauseChange::Shorten && self.scenario.has(Mutant::ResumeFreesTheKey);
+                let time = if is_freed {
+                    Duration::ZERO
+                } else {
+                    self.local_ttl(client, *time)
+                };
+                let paused =
+                    Arc::clone(&self.memory).pause(Arc::clone(key), *change, time, no_wait());
+                completed(paused).map(ServerAnswer::Holder)
             }
             ServerRequest::LastVote => Ok(ServerAnswer::LastVote(self.last_vote)),
             ServerRequest::GrantVote => {

@@ -5,6 +5,7 @@ mod background;
 mod history;
 #[cfg(feature = "remember")]
 mod no_return;
+mod pause;
 #[cfg(feature = "remember")]
 mod payments;
 
@@ -156,6 +157,11 @@ impl Worker {
         recorder.record_total(self.client, Situation::HandedOver, handed_over);
     }
 
+    fn count(&self, situation: Situation, has_happened: bool) {
+        let coverage = &mut self.shared.network().recorder.coverage;
+        coverage.add(situation, has_happened.into());
+    }
+
     fn is_disconnected(&self) -> bool {
         let now = self.clock.now();
         self.shared.scenario.is_disconnected(self.client, now)
@@ -208,6 +214,9 @@ impl Worker {
         }
         if self.shared.scenario.has_jobs() {
             return self.run_job().await;
+        }
+        if self.shared.scenario.has_operator_pauses() && self.rng.one_in(6) {
+            return self.pause_and_resume().await;
         }
         if self.rng.one_in(6) {
             return self.watch_only().await;

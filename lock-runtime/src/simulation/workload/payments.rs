@@ -213,8 +213,4 @@ impl Worker {
         self.count(Situation::OneOfSeveralResults, successes > 1);
         Ok(())
     }
-
-    fn count(&self, situation: Situation, has_happened: bool) {
-        count(&self.shared, situation, has_happened);
-    }
 }
