@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::key::LockKey;
 use crate::node::{Holder, LockOwner};
 use crate::options::{LockSettings, Policy};
-use crate::quorum::CatchUpWindow;
+use crate::schedule::CatchUpWindow;
 use crate::telemetry::{CALL_LINES, STUCK_LINES, log};
 use crate::util::mutex::Locked;
 

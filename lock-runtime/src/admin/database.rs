@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::{Finding, FindingKind, Report, Severity, check};
-use super::inspection::{Inspection, LockStatus, ReceiptKind};
 use super::listing::{Listing, list, pattern};
-use super::{Clear, clear, inspect_all};
+use super::{
+    Clear, Inspection, LockStatus, NO_PERMITS, OTHER_PERMITS, ReceiptKind, clear, inspect,
+};
 use crate::database::limits::Limits;
 use crate::database::receipt::Stored;
 use crate::database::{Database, exposure, locked_row};
@@ -56,9 +57,8 @@ impl<D: Database> WithDatabase<D> {
     ///
     /// Returns an error if the key is invalid or the database fails.
     pub async fn inspect(&self, key: impl Into<LockKey>) -> Result<Inspection, LockError> {
-        Ok(opaque_future(self.inspect_with_receipt(key.into()))
-            .await?
-            .0)
+        let (lock, _) = opaque_future(self.inspect_with_receipt(key.into())).await?;
+        Ok(lock)
     }
 
     /// Inspects a key in the table and on the nodes, and also returns the raw idempotency record.
@@ -71,10 +71,7 @@ impl<D: Database> WithDatabase<D> {
     ) -> Result<(Inspection, Option<Stored>), LockError> {
         super::check_key(&self.quorum, &key)?;
         let stored = locked_row::read(&self.database, self.limits(DATABASE_TIMEOUT), &key).await?;
-        let mut lock = inspect_all(&self.quorum, key).await?;
-        if let Some(stored) = &stored {
-            lock.merge_receipt(stored);
-        }
+        let lock = inspect(&self.quorum, key, OTHER_PERMITS, stored.clone()).await?;
         Ok((lock, stored))
     }
 
@@ -98,10 +95,9 @@ impl<D: Database> WithDatabase<D> {
         let may_be_resolved =
             |lock: &&mut Inspection| lock.doubt.is_some() && lock.receipt.is_none();
         for lock in listing.locks.iter_mut().filter(may_be_resolved) {
-            if let Some(stored) =
-                locked_row::read(&self.database, self.limits(DATABASE_TIMEOUT), &lock.key).await?
-            {
-                lock.merge_receipt(&stored);
+            let stored = locked_row::read(&self.database, self.limits(DATABASE_TIMEOUT), &lock.key);
+            if let stored @ Some(_) = stored.await? {
+                *lock = inspect(&self.quorum, lock.key.clone(), NO_PERMITS, stored).await?;
             }
         }
         Ok(listing)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::key::LockKey;
 use crate::node::NodeError;
 use crate::quorum::force_release::Taken;
+use crate::quorum::rules::votes::majority;
 use crate::token::LockOwner;
 use crate::util::fmt::{Escaped, Rounded, Table};
 
@@ -22,7 +23,6 @@ pub struct ForceRelease {
     pub permit: usize,
     /// The result on each node.
     pub nodes: Vec<NodeRelease>,
-    needed: usize,
 }
 
 /// The result of a forced release on one node.
@@ -43,7 +43,6 @@ impl ForceRelease {
     pub(super) fn new(
         key: LockKey,
         permit: usize,
-        needed: usize,
         nodes: impl IntoIterator<Item = (Arc<str>, Result<Taken, NodeError>)>,
     ) -> Self {
         let nodes = nodes.into_iter().map(|(node, taken)| match taken {
@@ -64,7 +63,6 @@ impl ForceRelease {
             key,
             permit,
             nodes: nodes.collect(),
-            needed,
         }
     }
 
@@ -87,7 +85,7 @@ impl ForceRelease {
     pub fn free_in(&self) -> Option<Duration> {
         let mut times: Vec<_> = self.nodes.iter().filter_map(|node| node.free_in).collect();
         times.sort_unstable();
-        times.get(self.needed.saturating_sub(1)).copied()
+        times.get(majority(self.nodes.len()) - 1).copied()
     }
 }
 

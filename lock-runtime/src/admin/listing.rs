@@ -1,7 +1,6 @@
 //! Lists the locks and jobs under a prefix.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +8,12 @@ use std::time::Duration;
 use futures_util::future::{Either, join_all, select};
 use tokio::sync::oneshot;
 
-use super::inspection::{Inspection, LockStatus, format_ttl};
-use super::{permits, reading};
+use super::{Inspection, permits, reading};
 use crate::database::receipt::Stored;
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::{Deadline, RERUNS, RERUNS_LOCK, Scan, Scanned, VOTES};
 use crate::quorum::Quorum;
-use crate::token::LockOwner;
-use crate::util::fmt::{Escaped, HumanDuration, Table};
 
 /// The time limit for scanning a node, in case a server's `SCAN` cursor never reaches the end.
 const MAX_SCAN_TIME: Duration = Duration::from_mins(10);
@@ -123,134 +119,38 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
         .collect();
 
     // The scans reach a key at different times on different nodes, so read its state now, from all nodes at once.
-    let names = || quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     let mut locks = Vec::new();
     for keys in keys.chunks(BATCH_SIZE) {
         let read = |key| reading::read(quorum, key, errors.clone());
         let responses = join_all(keys.iter().map(read)).await;
-        for (key, (mut lock, failed)) in keys.iter().zip(responses) {
+        for (key, (mut reading, failed)) in keys.iter().zip(responses) {
             for (error, failed) in errors.iter_mut().zip(failed) {
                 *error = error.take().or(failed);
             }
-            let request_age = reruns.get(key).map(|request| request.age);
-            lock.add_request(request_age, quorum.context.wall_clock.now());
-            if let Some(stored) = receipts.get(&*key.prefixed(&quorum.context.prefix)) {
-                lock.merge_receipt(stored);
+            let wire_key = key.prefixed(&quorum.context.prefix);
+            reading.request_age = reruns.get(key).map(|request| request.age);
+            reading.receipt = receipts.get(&*wire_key).cloned();
+            if let Some(indexes) = on_nodes.permits.get(&*wire_key) {
+                permits::add(
+                    quorum,
+                    key,
+                    &mut reading,
+                    indexes.iter().copied(),
+                    &mut errors,
+                )
+                .await;
             }
-            if let Some(indexes) = on_nodes.permits.get(&*key.prefixed(&quorum.context.prefix)) {
-                permits::add(quorum, &mut lock, indexes.iter().copied(), &mut errors).await;
-            }
-            if has_own_row(&lock) || !lock.permits.is_empty() || lock.permits_error.is_some() {
+            let lock = reading.derive(key.clone(), quorum.context.wall_clock.now());
+            if lock.has_own_row() || !lock.permits.is_empty() || lock.permits_error.is_some() {
                 locks.push(lock);
             }
         }
     }
-    let failed = names().zip(&errors).filter_map(|(node, error)| {
-        let vote = error.as_ref()?.into();
-        Some(NodeVote { node, vote })
-    });
+    let (has_quorum, failed_nodes) = quorum.count_failures(errors.iter().map(Option::as_ref));
     Listing {
         locks,
         is_truncated,
-        failed_nodes: failed.collect(),
-        has_quorum: errors.iter().filter(|it| it.is_none()).count() >= quorum.majority(),
-    }
-}
-
-/// Returns whether the lock itself needs a row in the listing, regardless of its other permits.
-fn has_own_row(lock: &Inspection) -> bool {
-    lock.status() != LockStatus::Free
-        || lock.paused_nodes() > 0
-        || lock.last_run.is_some()
-        || lock.is_scheduled
-        || !lock.runs.is_empty()
-        || lock.doubt.is_some()
-        || lock.run_requested.is_some()
-        || is_unreadable(lock)
-}
-
-fn is_unreadable(lock: &Inspection) -> bool {
-    lock.nodes.iter().any(|node| node.is_unreadable)
-}
-
-/// Returns a short name for an owner: its label, or else the first eight characters of its token.
-pub(super) fn owner_name(owner: &LockOwner) -> String {
-    match owner.label() {
-        Some(label) => Escaped(label).to_string(),
-        None => format!("{:.8}…", owner.to_string()),
-    }
-}
-
-fn none() -> String {
-    "-".to_owned()
-}
-
-fn cells(key: String, status: &LockStatus, last_run: String) -> [String; 5] {
-    let (expires, holder) = match status {
-        LockStatus::Held { owner, remaining } | LockStatus::Forced { owner, remaining } => {
-            (format_ttl(*remaining), owner_name(owner))
-        }
-        LockStatus::Paused { remaining } => (format_ttl(*remaining), none()),
-        _ => (none(), none()),
-    };
-    [key, status.name().to_owned(), expires, holder, last_run]
-}
-
-fn last_run(lock: &Inspection) -> String {
-    let since_success = lock.since_success();
-    let last = match (&lock.last_run, &lock.doubt) {
-        (_, Some(doubt)) => Some(format!("in doubt: {doubt}")),
-        (Some(run), _) => Some(format!(
-            "{run}, by {}{}",
-            owner_name(&run.owner),
-            run.next_due_text()
-        )),
-        _ if is_unreadable(lock) => Some("unreadable".to_owned()),
-        _ if !since_success.is_empty() => Some("no success recorded".to_owned()),
-        _ => None,
-    };
-    let requested = lock
-        .run_requested
-        .map(|age| format!("run requested {} ago", HumanDuration(age)));
-    let schedule = lock.schedule_text().map(str::to_owned);
-    let parts = schedule
-        .into_iter()
-        .chain(last)
-        .chain(since_success)
-        .chain(requested);
-    let parts: Vec<_> = parts.chain(lock.partial_pause()).collect();
-    if parts.is_empty() {
-        none()
-    } else {
-        parts.join("; ")
-    }
-}
-
-impl fmt::Display for Listing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::with_header(["key", "state", "expires in", "holder", "last run"]);
-        for lock in &self.locks {
-            let key = Escaped(lock.key.as_str());
-            let permit = |index| format!("{key} (permit {index})");
-            if has_own_row(lock) {
-                let key = if lock.permits.is_empty() {
-                    key.to_string()
-                } else {
-                    permit(0)
-                };
-                table.push(cells(key, &lock.status(), last_run(lock)));
-            }
-            for other in &lock.permits {
-                table.push(cells(permit(other.index), &other.status, none()));
-            }
-            if lock.permits_error.is_some() {
-                table.push(cells(
-                    format!("{key} (other permits)"),
-                    &LockStatus::Unknown,
-                    none(),
-                ));
-            }
-        }
-        table.fmt(f)
+        failed_nodes,
+        has_quorum,
     }
 }

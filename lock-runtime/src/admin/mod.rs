@@ -6,20 +6,21 @@
 
 pub(crate) mod check;
 mod database;
+mod derive;
+mod display;
 mod force_release;
 mod inspection;
 mod listing;
-mod overdue;
 mod pause;
 mod permits;
 mod reading;
-mod runs;
+mod status;
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use futures_util::future::join;
-
-use crate::error::LockError;
+use crate::database::receipt::Stored;
+use crate::error::{LastRun, LockError};
 use crate::key::LockKey;
 use crate::node::{MAX_PERMITS, NodeError};
 use crate::quorum::Quorum;
@@ -28,58 +29,61 @@ use crate::telemetry::{log, report};
 pub use check::{DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 pub use database::{Cleared, WithDatabase};
 pub use force_release::{ForceRelease, NodeRelease};
-pub use inspection::{
-    Doubt, Inspection, LockStatus, NodeInspection, Permit, ReceiptKind, StoredResult,
-};
+pub use inspection::{Doubt, Inspection, NodeInspection, Permit, ReceiptKind, StoredResult};
 pub use listing::Listing;
 pub(crate) use listing::list;
-pub(crate) use overdue::first_overdue;
 pub use pause::Pause;
 pub(crate) use pause::{pause, resume};
+pub use status::LockStatus;
 
 pub use crate::node::{Run, RunOutcome};
 
+use reading::Reading;
+
 const STOPPED: &str = "the lock manager has stopped";
 
-/// Reads a lock's holder and the other state that the nodes store for its key.
-///
-/// Recent runs and permits are left out, because `repeat` may call this function for all its cron jobs at once, and
-/// reading the permits takes about a thousand commands.
-pub(crate) async fn inspect(quorum: &Arc<Quorum>, key: LockKey) -> Result<Inspection, LockError> {
-    check_key(quorum, &key)?;
-    let task_quorum = Arc::clone(quorum);
-    let inspected = key.clone();
-    let responses = responses_by_node(
-        quorum,
-        async move { task_quorum.inspect(&inspected, &[]).await },
-    )
-    .await;
-    Ok(Inspection::new(key, quorum.majority(), responses))
+/// Reads no more than `repeat` needs, because it may call this function for all its cron jobs at once.
+pub(crate) async fn status_and_last_run(
+    quorum: &Arc<Quorum>,
+    key: &LockKey,
+) -> (LockStatus, Option<LastRun>) {
+    let (task_quorum, key) = (Arc::clone(quorum), key.clone());
+    let work = async move { task_quorum.inspect(&key, &[]).await };
+    let states = quorum.context.runtime.run_to_end(work).await;
+    let reading = Reading::of(by_node(quorum, states));
+    (LockStatus::of(&reading.nodes), reading.last_run())
 }
 
-/// Like [`inspect`], but also reads the key's recent runs and any pending run request.
-pub(crate) async fn inspect_with_runs(
+/// The permits that an inspection reads. Reading them takes about a thousand commands.
+pub(crate) const OTHER_PERMITS: Range<u16> = 1..MAX_PERMITS;
+pub(crate) const NO_PERMITS: Range<u16> = 0..0;
+
+/// Implements [`LockManager::inspect`](crate::LockManager::inspect). `receipt` is the key's record in the database.
+pub(crate) async fn inspect(
     quorum: &Arc<Quorum>,
     key: LockKey,
+    permits: Range<u16>,
+    receipt: Option<Stored>,
 ) -> Result<Inspection, LockError> {
     check_key(quorum, &key)?;
-    // The task can only extrapolate from the last reading of a user's clock.
-    quorum.context.wall_clock.now();
-    let (task_quorum, job) = (Arc::clone(quorum), key.clone());
-    let work = async move {
-        let quorum = &*task_quorum;
-        quorum.startup.finished().await;
-        let request = async { quorum.reruns(&job).await.ok()?.remove(&job) };
-        let read = reading::read(quorum, &job, vec![None; quorum.nodes().len()]);
-        let (request, (mut lock, _)) = join(request, read).await;
-        lock.add_request(request.map(|it| it.age), quorum.context.wall_clock.now());
-        lock
-    };
-    match quorum.context.runtime.run_to_end(work).await {
-        Some(lock) => Ok(lock),
-        // This says for each node that the manager has stopped.
-        None => inspect(quorum, key).await,
+    let runtime = &quorum.context.runtime;
+    let work = reading::with_request(Arc::clone(quorum), key.clone());
+    let mut reading = runtime.run_to_end(work).await;
+    if let Some(mut read) = reading.take_if(|_| !permits.is_empty()) {
+        let (quorum, key) = (Arc::clone(quorum), key.clone());
+        let work = async move {
+            let failed = &mut vec![None; quorum.nodes().len()];
+            permits::add(&quorum, &key, &mut read, permits, failed).await;
+            read
+        };
+        reading = runtime.run_to_end(work).await;
     }
+    let mut reading = reading.unwrap_or_else(|| Reading {
+        permits_error: Some(STOPPED.into()),
+        ..Reading::of(by_node(quorum, None))
+    });
+    reading.receipt = receipt;
+    Ok(reading.derive(key, quorum.context.wall_clock.now()))
 }
 
 /// Warns of a key that may be mistyped, before a pause or a request for a run that would then have no effect.
@@ -90,31 +94,6 @@ pub(crate) fn warn_if_unknown(lock: &Inspection) {
             "the key of a pause or a request for a run is neither held nor a known job; check it and the prefix, because patterns are not expanded"
         );
     }
-}
-
-/// Implements [`LockManager::inspect`](crate::LockManager::inspect), which also reads the lock's permits.
-pub(crate) async fn inspect_all(
-    quorum: &Arc<Quorum>,
-    key: LockKey,
-) -> Result<Inspection, LockError> {
-    let mut lock = inspect_with_runs(quorum, key).await?;
-    let task_quorum = Arc::clone(quorum);
-    let mut with_permits = lock.clone();
-    let work = async move {
-        permits::add(
-            &task_quorum,
-            &mut with_permits,
-            1..MAX_PERMITS,
-            &mut vec![None; task_quorum.nodes().len()],
-        )
-        .await;
-        with_permits
-    };
-    let with_permits = quorum.context.runtime.run_to_end(work).await;
-    Ok(with_permits.unwrap_or_else(|| {
-        lock.permits_error = Some(STOPPED.into());
-        lock
-    }))
 }
 
 /// Implements [`LockManager::force_release_permit`](crate::LockManager::force_release_permit).
@@ -144,8 +123,8 @@ pub(crate) async fn force_release(
         });
         responses
     };
-    let responses = responses_by_node(quorum, work).await;
-    Ok(ForceRelease::new(key, permit, quorum.majority(), responses))
+    let responses = quorum.context.runtime.run_to_end(work).await;
+    Ok(ForceRelease::new(key, permit, by_node(quorum, responses)))
 }
 
 /// The kind of record that an operator wants to clear.
@@ -163,8 +142,8 @@ pub(crate) async fn clear(
     key: LockKey,
 ) -> Result<(), LockError> {
     check_key(quorum, &key)?;
-    // The task needs a fencing token, and can only extrapolate from the last reading of a user's clock.
-    quorum.context.wall_clock.now();
+    // The task needs the time for a fencing token.
+    quorum.context.wall_clock.refresh();
     let task_quorum = Arc::clone(quorum);
     let cleared = key.clone();
     let work = async move {
@@ -205,16 +184,13 @@ fn check_key(quorum: &Quorum, key: &LockKey) -> Result<(), LockError> {
     }
 }
 
-/// Runs `work` on the manager's runtime and pairs each node's response with the node's name. The work continues even if
-/// the caller is cancelled.
-async fn responses_by_node<T: Send + 'static>(
-    quorum: &Arc<Quorum>,
-    work: impl Future<Output = Vec<Result<T, NodeError>>> + Send + 'static,
+/// Pairs each node's response with the node's name. There are no `responses` if the manager has stopped.
+fn by_node<T>(
+    quorum: &Quorum,
+    responses: Option<Vec<Result<T, NodeError>>>,
 ) -> Vec<(Arc<str>, Result<T, NodeError>)> {
-    let runtime = &quorum.context.runtime;
-    let responses = runtime.run_to_end(work).await.unwrap_or_default();
-    let stopped = || Err(NodeError::unusable(STOPPED));
-    let responses = responses.into_iter().chain(std::iter::repeat_with(stopped));
+    let stopped = std::iter::repeat_with(|| Err(NodeError::unusable(STOPPED)));
+    let responses = responses.into_iter().flatten().chain(stopped);
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));
     names.zip(responses).collect()
 }

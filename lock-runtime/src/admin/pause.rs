@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{check_key, inspect_with_runs, responses_by_node, warn_if_unknown};
+use super::{NO_PERMITS, by_node, check_key, inspect, warn_if_unknown};
 use crate::error::{LockError, NodeVote};
 use crate::key::LockKey;
 use crate::node::PauseChange;
@@ -34,7 +34,7 @@ pub(crate) async fn pause(
         let reason = "a pause lasts at most 30 days; use a shorter one, and repeat it";
         return Err(LockError::invalid_call(&key, reason));
     }
-    warn_if_unknown(&inspect_with_runs(quorum, key.clone()).await?);
+    warn_if_unknown(&inspect(quorum, key.clone(), NO_PERMITS, None).await?);
     let pause = change(quorum, &key, PauseChange::Set, time).await?;
     log!(debug, key = key.as_str(), "paused this key");
     log!(warn, time = ?pause.remaining.unwrap_or(time), "lock paused");
@@ -65,23 +65,16 @@ async fn change(
     let (task_quorum, task_key) = (Arc::clone(quorum), key.clone());
     let work = async move { task_quorum.pause(&task_key, change, time).await };
 
-    let (mut times, mut failed_nodes) = (Vec::new(), Vec::new());
-    for (node, response) in responses_by_node(quorum, work).await {
-        match response {
-            Ok(holder) => {
-                let pause = holder.filter(|it| it.owner.is_pause());
-                times.extend(pause.and_then(|it| it.remaining));
-            }
-            Err(error) => failed_nodes.push(NodeVote {
-                node,
-                vote: (&error).into(),
-            }),
-        }
-    }
-    if quorum.nodes().len() - failed_nodes.len() < quorum.majority() {
+    let responses = by_node(quorum, quorum.context.runtime.run_to_end(work).await);
+    let errors = responses.iter().map(|(_, it)| it.as_ref().err());
+    let (has_quorum, failed_nodes) = quorum.count_failures(errors);
+    if !has_quorum {
         let reason = "too few lock nodes were changed, so it is not known whether it is paused; pause or resume again";
         return Err(LockError::no_quorum(key, reason, failed_nodes));
     }
+    let holders = responses.into_iter().filter_map(|(_, it)| it.ok()?);
+    let pauses = holders.filter(|holder| holder.owner.is_pause());
+    let mut times: Vec<_> = pauses.filter_map(|pause| pause.remaining).collect();
     times.sort_by_key(|time| Reverse(*time));
     let last = match change {
         PauseChange::Set => times.get(quorum.majority() - 1),

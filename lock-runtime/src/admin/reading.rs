@@ -1,14 +1,65 @@
-//! Reads a key's state together with its recent runs.
+//! Reads what the nodes store for a key. [`derive`](super::derive) turns that into an `Inspection`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::Inspection;
+use futures_util::future::join;
+
+use super::{NodeInspection, Permit};
+use crate::database::receipt::Stored;
 use crate::key::LockKey;
-use crate::node::{Failure, MAX_RUNS, NodeError, Run, RunList, RunOutcome};
+use crate::node::{Failure, KeyState, NodeError, Run, RunList, RunOutcome};
 use crate::quorum::Quorum;
 
-/// Inspects a key. It skips the nodes that have an entry in `failed`, because they would delay every step, and returns that
-/// list with the nodes that have failed meanwhile.
+/// The responses for one key. Whatever has not been read is empty.
+#[derive(Default)]
+pub(super) struct Reading {
+    pub(super) nodes: Vec<NodeInspection>,
+    /// The state on each node that has responded.
+    pub(super) states: Vec<KeyState>,
+    pub(super) lists: Vec<RunList>,
+    /// The merged runs of a second read, which is made if one of the first has no end.
+    pub(super) later_runs: Option<Vec<Run>>,
+    pub(super) request_age: Option<Duration>,
+    /// The key's idempotency record in the database.
+    pub(super) receipt: Option<Stored>,
+    pub(super) permits: Vec<Permit>,
+    pub(super) permits_error: Option<Arc<str>>,
+}
+
+impl Reading {
+    pub(super) fn of(responses: Vec<(Arc<str>, Result<KeyState, NodeError>)>) -> Self {
+        let nodes = responses.iter().map(|(node, state)| {
+            let known = state.as_ref().ok();
+            NodeInspection {
+                node: Arc::clone(node),
+                holder: known.and_then(|it| it.holder.clone()),
+                fence: known.and_then(|it| it.fence),
+                abstains: known.and_then(|it| it.abstains),
+                is_unreadable: known.is_some_and(|it| it.is_unreadable),
+                error: state.as_ref().err().cloned().map(NodeError::into_text),
+            }
+        });
+        Self {
+            nodes: nodes.collect(),
+            states: responses.into_iter().flat_map(|(_, it)| it).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Reads a single key, together with any request for a run.
+pub(super) async fn with_request(quorum: Arc<Quorum>, key: LockKey) -> Reading {
+    quorum.startup.finished().await;
+    let request = async { quorum.reruns(&key).await.ok()?.remove(&key) };
+    let none_failed = vec![None; quorum.nodes().len()];
+    let (request, (mut reading, _)) = join(request, read(&quorum, &key, none_failed)).await;
+    reading.request_age = request.map(|it| it.age);
+    reading
+}
+
+/// Reads a key's state and its recent runs. It skips the nodes that have an entry in `failed`, because they would delay every
+/// step, and returns that list with the nodes that have failed meanwhile.
 ///
 /// The runs are read before the lock, so a run without an end has either been holding that lock, or has released it. In the
 /// second case, a further read shows whether it has ended in the meantime.
@@ -16,44 +67,40 @@ pub(super) async fn read(
     quorum: &Quorum,
     key: &LockKey,
     mut failed: Vec<Option<NodeError>>,
-) -> (Inspection, Vec<Option<NodeError>>) {
-    let lists = quorum.runs(key, |node| failed[node].is_some()).await;
+) -> (Reading, Vec<Option<NodeError>>) {
+    let lists = quorum.runs(key, &failed).await;
     for (failed, list) in failed.iter_mut().zip(&lists) {
         if let Err(error @ NodeError::Failed(Failure::Silent, _)) = list {
             *failed = Some(error.clone());
         }
     }
     let states = quorum.inspect(key, &failed).await;
-    for (failed, state) in failed.iter_mut().zip(&states) {
-        if let Err(error @ (NodeError::Failed(..) | NodeError::Disconnected(_))) = state {
-            *failed = Some(error.clone());
-        }
-    }
+    note_failures(&mut failed, &states);
 
     let names = quorum.nodes().iter().map(|node| Arc::clone(node.name()));
-    let mut lock = Inspection::new(key.clone(), quorum.majority(), names.zip(states));
-    let lists: Vec<RunList> = lists.into_iter().flatten().collect();
-    let mut runs = lock.current_runs(&lists);
-    if runs
-        .iter()
-        .any(|run| lock.outcome_of(run) == RunOutcome::DidNotFinish)
-    {
-        let later = quorum.runs(key, |node| failed[node].is_some()).await;
+    let mut reading = Reading::of(names.zip(states).collect());
+    reading.lists = lists.into_iter().flatten().collect();
+    let is_unfinished = |run: &Run| reading.outcome_of(run) == RunOutcome::DidNotFinish;
+    if reading.merged_runs().iter().any(is_unfinished) {
+        let later = quorum.runs(key, &failed).await;
         let later = later.into_iter().flatten().map(|list| list.runs);
-        add_ends(&mut runs, &Run::merge(later.collect()));
+        reading.later_runs = Some(Run::merge(later.collect()));
     }
-    lock.add_runs(runs, &lists, quorum.context.wall_clock.now());
-    (lock, failed)
+    (reading, failed)
 }
 
-/// Takes the ends of `runs` from a `later` read. Removes a run without an end if ten others have replaced it by then.
-fn add_ends(runs: &mut Vec<Run>, later: &[Run]) {
-    runs.retain_mut(|run| match later.iter().find(|it| it.owner == run.owner) {
-        _ if run.has_ended() => true,
-        Some(known) => {
-            run.clone_from(known);
-            true
-        }
-        None => later.len() < MAX_RUNS,
-    });
+/// Whether a node's `error` would delay or fail every further request too.
+pub(super) fn is_unreachable(error: &NodeError) -> bool {
+    matches!(error, NodeError::Failed(..) | NodeError::Disconnected(_))
+}
+
+/// Adds the nodes that could not be reached to `failed`.
+pub(super) fn note_failures<T>(
+    failed: &mut [Option<NodeError>],
+    responses: &[Result<T, NodeError>],
+) {
+    for (failed, response) in failed.iter_mut().zip(responses) {
+        let error = response.as_ref().err().filter(|it| is_unreachable(it));
+        *failed = error.cloned().or(failed.take());
+    }
 }

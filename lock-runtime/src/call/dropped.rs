@@ -1,6 +1,7 @@
 //! Reports a call whose caller or runtime was dropped.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -9,6 +10,7 @@ use tokio::time::sleep;
 
 use super::Guard;
 use crate::error::without_keys;
+use crate::jobs;
 use crate::lease::LeaseInner;
 use crate::lease::ending::BodyEnd;
 use crate::lease::nesting::stop_reason;
@@ -74,7 +76,7 @@ fn is_unexpected(lease: &LeaseInner) -> bool {
         lease.left().is_err()
             || lease.context().lifecycle.is_stopped()
             || lease.plan.role == Role::Leader && lease.is_shutting_down()
-            || lease.run.lost_its_repeat()
+            || jobs::run::log_of(lease).is_some_and(|it| it.lost_its_repeat.load(Ordering::Acquire))
     };
     has_default
         && !lease.chain().skip(1).any(is_covered)

@@ -195,9 +195,8 @@ impl Guard {
 
     /// Returns the step that starts a job's run, or `None` if the call is not a job.
     fn start_job(&self) -> Option<Boxed<'_, ()>> {
-        let lease = self.lease().inner();
-        let start = || Box::pin(jobs::call::started(lease)) as Boxed<'_, ()>;
-        lease.plan.is_job().then(start)
+        let start = || Box::pin(jobs::run::start(self.lease())) as Boxed<'_, ()>;
+        self.lease().inner().plan.is_job().then(start)
     }
 
     /// Keeps an acquired lease for the body.
@@ -225,7 +224,7 @@ impl Guard {
                 // The database shows the work as done. For a job, the release writes a last-run record to the nodes, so
                 // the next call can skip the job without a query.
                 self.lease().inner().succeed(None);
-                jobs::call::ended(self.lease().inner());
+                jobs::call::returned(self.lease().inner());
             }
             // With a stored result, also delete any in-doubt marker in Redis. The first call's process may have died
             // between committing and deleting it.
@@ -338,7 +337,7 @@ impl Guard {
         };
         // This does nothing unless the lock is a job's, or wraps a job.
         if stored.is_ok() {
-            jobs::call::ended(lease);
+            jobs::call::returned(lease);
         }
         self.release(deletes_marks).await;
         match (stored?, chosen) {

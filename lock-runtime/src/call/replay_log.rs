@@ -7,7 +7,7 @@ use crate::context::replay_log::{CallsOfKey, Problem, Reserialized};
 use crate::lease::current;
 use crate::manager::{LockRequest, ManagerInner};
 use crate::options::{Body, LockOptions, Plan, Storage, Work};
-use crate::quorum::Schedule;
+use crate::schedule::Schedule;
 use crate::util::mutex::Locked;
 
 /// Records the keys and the settings of a call.

@@ -1,6 +1,8 @@
 //! Tracks whether a manager is open, draining or stopped, and counts the work that a shutdown waits for.
 
+use std::mem::DropGuard;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
@@ -34,7 +36,7 @@ pub(crate) struct Lifecycle {
     /// Counts the releases that are still waiting for a node's confirmation.
     pub(crate) releases: WaitGroup,
     /// Counts the runs of jobs whose end has not been logged, or not been written to the recent runs yet.
-    pub(crate) unreported_runs: WaitGroup,
+    pub(crate) unreported_runs: Arc<WaitGroup>,
     /// How many functions the end of the grace period has cancelled, and no log line has reported yet.
     pub(crate) cut_off: AtomicUsize,
     executed_releases: AtomicUsize,
@@ -92,7 +94,15 @@ pub(crate) struct WaitGroup {
     empty: Notify,
 }
 
+/// Counts as an operation in progress until it is dropped.
+pub(crate) type InProgress = DropGuard<Arc<WaitGroup>, fn(Arc<WaitGroup>)>;
+
 impl WaitGroup {
+    pub(crate) fn guard(self: &Arc<Self>) -> InProgress {
+        self.enter();
+        DropGuard::new(Arc::clone(self), |group| group.leave())
+    }
+
     pub(crate) fn enter(&self) {
         self.count.fetch_add(1, Ordering::SeqCst);
     }

@@ -13,7 +13,7 @@ use crate::token::{LockOwner, Tokens};
 use crate::util::time;
 use crate::util::wall_clock::WallClock;
 
-pub(crate) use lifecycle::{Lifecycle, Origin, wait_until};
+pub(crate) use lifecycle::{InProgress, Lifecycle, Origin, wait_until};
 
 use replay_log::ReplayLog;
 
@@ -30,6 +30,8 @@ pub(crate) struct Context {
     #[cfg(feature = "remember")]
     pub(crate) late_write_bytes: Arc<tokio::sync::Semaphore>,
     pub(crate) risks: RiskSettings,
+    /// Whether no other process can see the nodes.
+    pub(crate) is_in_memory: bool,
     /// `None` unless all nodes are [`memory`](crate::memory) nodes, and were added in code.
     pub(crate) test_mode: Option<TestMode>,
     /// Stored next to each owner token, so that operators can identify the holder.
@@ -62,6 +64,7 @@ impl Context {
             #[cfg(feature = "remember")]
             late_write_bytes: Arc::new(tokio::sync::Semaphore::new(16 << 20)),
             risks: RiskSettings::default(),
+            is_in_memory: false,
             test_mode: None,
             label: None,
             owner_tokens: Tokens::default(),

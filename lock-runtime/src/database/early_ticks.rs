@@ -9,7 +9,7 @@ use super::receipt::Done;
 use crate::error::LockError;
 use crate::lease::LeaseInner;
 use crate::options::check_unit;
-use crate::quorum::Schedule;
+use crate::schedule::Schedule;
 use crate::util::fmt::{HumanDuration, Utc};
 use crate::util::wall_clock::{after, span};
 

@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crate::error::{LastRun, LockError};
 use crate::node::{Content, Kind};
 use crate::options::Plan;
-use crate::quorum::{LONG_TICK_RETENTION, Schedule};
+use crate::schedule::{LONG_TICK_RETENTION, Schedule};
 use crate::token::LockOwner;
 use crate::util::random::random;
 use crate::util::wall_clock::{after, span};

@@ -1,11 +1,11 @@
-//! Makes `repeat` wait after a job's [crashes](crate::quorum::Crashes).
+//! Makes `repeat` wait after a job's [crashes](crate::schedule::Crashes).
 
 use std::time::Instant;
 
 use crate::error::LastRun;
 use crate::lease::{LeaseInner, job_run};
 use crate::manager::ManagerInner;
-use crate::quorum::Crashes;
+use crate::schedule::Crashes;
 use crate::telemetry::log_or_print;
 use crate::token::LockOwner;
 use crate::util::fmt::HumanDuration;
@@ -22,12 +22,11 @@ pub(crate) struct CrashDelay {
 
 /// Returns the delay if the job must not run yet. The caller holds its lock, so a run without an end is not running.
 ///
-/// `known` is the last delay of this `repeat`. The same delay is neither logged again nor extended, as it would be if the
-/// clock of the latest run was ahead.
+/// `known` is the last delay of this `repeat`.
 pub(super) async fn delay(
     manager: &ManagerInner,
     lease: &LeaseInner,
-    known: Option<&CrashDelay>,
+    known: Option<CrashDelay>,
 ) -> Option<CrashDelay> {
     if !lease.held.was_granted() {
         return None;
@@ -45,8 +44,9 @@ pub(super) async fn delay(
     )?;
 
     let now = context.now();
+    // Reuse a known delay. Recomputing it would extend it if the crashed process's clock was ahead.
     if let Some(known) = known.filter(|it| it.after == crashes.latest.owner) {
-        return (now < known.until).then(|| known.clone());
+        return (now < known.until).then_some(known);
     }
     let (name, runs) = (lease.name(), crashes.count);
     let delay = tracing::field::display(HumanDuration(crashes.left));

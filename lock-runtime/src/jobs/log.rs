@@ -1,16 +1,20 @@
 //! Logs the start of each run and one line for its end, so that an operator can see whether a job ran.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, SystemTime};
 
+use super::repeat::delay::longest_delay;
 use super::run_end::{RunEnd, StoppedBy};
+use crate::context::InProgress;
 use crate::lease::LeaseInner;
 use crate::lease::ending::BodyEnd;
-use crate::lease::job_run::{acquired_at, last_run, run_time};
-use crate::quorum::Schedule;
+use crate::lease::job_run::{last_run, run_time};
+use crate::schedule::Schedule;
 use crate::telemetry::{log, log_or_print};
 use crate::util::fmt::Utc;
-use crate::util::wall_clock::span;
+use crate::util::mutex::Locked;
+use crate::util::wall_clock::{after, span};
 
 /// The shortest period for which runs are logged at `INFO`. More frequent jobs would flood the log. Nested jobs and
 /// `tick` jobs are always logged at `DEBUG`.
@@ -20,93 +24,104 @@ const MIN_INFO_PERIOD: Duration = Duration::from_mins(1);
 /// random delay of `repeat`.
 const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 
-pub(super) fn started(lease: &LeaseInner) {
-    let name = lease.name();
-    if logs_at_info(lease) {
-        log!(info, name, due = %due_text(lease), reason = reason(lease), "job started");
-    } else {
-        log!(debug, name, due = %due_text(lease), reason = reason(lease), "job started");
+/// Logs an ordinary line about a run, at the level for its job.
+macro_rules! log_run {
+    ($log:expr, $($event:tt)+) => {
+        let (lease, due) = (&*$log.lease, $log.due);
+        if logs_at_info(lease) {
+            log!(info, name = lease.name(), due = %due_text(lease, due), $($event)+);
+        } else {
+            log!(debug, name = lease.name(), due = %due_text(lease, due), $($event)+);
+        }
+    };
+}
+
+/// The log lines of one run. If neither a success nor `repeat` has logged its end, dropping this value does.
+pub(crate) struct RunLog {
+    pub(super) lease: Arc<LeaseInner>,
+    /// When the run was due, or `None` if its tick is a plain number.
+    pub(super) due: Option<SystemTime>,
+    pub(super) end: OnceLock<RunEnd>,
+    /// Whether `repeat` was dropped while the body was running.
+    pub(crate) lost_its_repeat: AtomicBool,
+    /// Makes a shutdown wait until the end is logged, because the process exits afterwards.
+    until_logged: Mutex<Option<InProgress>>,
+}
+
+impl RunLog {
+    pub(super) fn new(lease: Arc<LeaseInner>) -> Self {
+        Self {
+            due: due(&lease),
+            end: OnceLock::new(),
+            lost_its_repeat: AtomicBool::new(false),
+            until_logged: Mutex::new(Some(lease.context().lifecycle.unreported_runs.guard())),
+            lease,
+        }
+    }
+
+    pub(super) fn started(&self, is_retry: bool) {
+        let reason = || reason(&self.lease, self.due, is_retry);
+        log_run!(self, reason = reason(), "job started");
+    }
+
+    /// Takes over the line for the end. Keep the result until that line is written.
+    pub(super) fn claim_end(&self) -> Option<InProgress> {
+        self.until_logged.locked().take()
+    }
+
+    pub(super) fn succeeded(&self) {
+        let _line = self.claim_end();
+        let took = run_time(&self.lease);
+        let (inner_ran, inner_skipped) = self.lease.inner_jobs.counts();
+        log_run!(self, ?took, inner_ran, inner_skipped, "job succeeded");
     }
 }
 
-/// Held while the end of a run is logged. A shutdown waits until it is dropped, because the process exits afterwards.
-pub(super) struct EndLine<'a>(&'a LeaseInner);
-
-impl<'a> EndLine<'a> {
-    /// Returns `None` if the run never started, or if its end has been logged.
-    pub(super) fn claim(lease: &'a LeaseInner) -> Option<Self> {
-        lease.run.claim_end_line().then(|| Self(lease))
-    }
-}
-
-impl Drop for EndLine<'_> {
+impl Drop for RunLog {
     fn drop(&mut self) {
-        self.0.context().lifecycle.unreported_runs.leave();
+        let (Some(_line), Some(end)) = (self.claim_end(), self.end.get()) else {
+            return;
+        };
+        let (lease, name) = (&*self.lease, self.lease.name());
+        let body = lease.ending.body().unwrap_or(BodyEnd::Cancelled);
+        let outcome = match body {
+            BodyEnd::Returned => "failed",
+            BodyEnd::Lost => "lost",
+            BodyEnd::Panicked => "panicked",
+            BodyEnd::Cancelled => "cancelled",
+        };
+        let (due, took) = (due_text(lease, self.due), run_time(lease));
+        match end.stopped_by.filter(|_| !lease.is_inner_job()) {
+            Some(StoppedBy::Pause) => {
+                log!(warn, name, %due, ?took, "job stopped, because an operator has paused it");
+            }
+            // Only the caller has the job's own error.
+            Some(StoppedBy::Shutdown) => stopped_for_shutdown(lease, self.due, outcome),
+            None if *self.lost_its_repeat.get_mut() && body == BodyEnd::Cancelled => log!(
+                warn,
+                name,
+                %due,
+                ?took,
+                "job cancelled, because repeat was dropped; spawn repeat, and call shutdown before the process exits"
+            ),
+            None => {
+                log_run!(self, ?took, outcome, "job ended without success");
+            }
+        }
     }
 }
 
-pub(super) fn succeeded(lease: &LeaseInner) {
-    // If the database showed the job as already done, the body never started, so there is no run to log.
-    if !lease.run.has_started() {
-        return;
-    }
-    let _line = EndLine::claim(lease);
-    let name = lease.name();
-    let took = run_time(lease);
-    let (inner_ran, inner_skipped) = lease.inner_jobs.counts();
-    if logs_at_info(lease) {
-        log!(info, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
-    } else {
-        log!(debug, name, due = %due_text(lease), ?took, inner_ran, inner_skipped, "job succeeded");
-    }
-}
-
-/// Logs the end of a job's run that has no other line. Both the body and `repeat` call this when they have finished with the
-/// run, and it takes effect for the later of the two.
-pub(crate) fn ensure_end(lease: &LeaseInner) {
-    if lease.run.awaits_repeat() || lease.functions.load(Ordering::SeqCst) > 0 {
-        return;
-    }
-    let Some(_line) = EndLine::claim(lease) else {
-        return;
-    };
-    let body = lease.ending.body().unwrap_or(BodyEnd::Cancelled);
-    let outcome = match body {
-        BodyEnd::Returned => "failed",
-        BodyEnd::Lost => "lost",
-        BodyEnd::Panicked => "panicked",
-        BodyEnd::Cancelled => "cancelled",
-    };
-    let name = lease.name();
-    let took = run_time(lease);
-    let lost_its_repeat = lease.run.lost_its_repeat();
-    let stopped_by = RunEnd::of(lease).stopped_by;
-    let stopped_by = stopped_by.filter(|_| !is_inner_job(lease));
-    if stopped_by == Some(StoppedBy::Pause) {
-        log!(warn, name, due = %due_text(lease), ?took, "job stopped, because an operator has paused it");
-    } else if stopped_by == Some(StoppedBy::Shutdown) {
-        // Only the caller has the job's own error.
-        stopped_for_shutdown(lease, outcome);
-    } else if lost_its_repeat && body == BodyEnd::Cancelled {
-        log!(warn,
-            name,
-            due = %due_text(lease),
-            ?took,
-            "job cancelled, because repeat was dropped; spawn repeat, and call shutdown before the process exits"
-        );
-    } else if logs_at_info(lease) {
-        log!(info, name, due = %due_text(lease), ?took, outcome, "job ended without success");
-    } else {
-        log!(debug, name, due = %due_text(lease), ?took, outcome, "job ended without success");
-    }
-}
-
-pub(super) fn stopped_for_shutdown(lease: &LeaseInner, error: &str) {
-    let name = lease.name();
+pub(super) fn stopped_for_shutdown(lease: &LeaseInner, due: Option<SystemTime>, error: &str) {
+    let (name, due) = (lease.name(), tracing::field::display(due_text(lease, due)));
     if can_start_elsewhere(lease) {
-        log!(info, name, due = %due_text(lease), error, "job stopped for a shutdown, so another replica can continue it");
+        log!(
+            info,
+            name,
+            due,
+            error,
+            "job stopped for a shutdown, so another replica can continue it"
+        );
     } else {
-        let due = tracing::field::display(due_text(lease));
         log_or_print!(
             error,
             name,
@@ -131,32 +146,40 @@ fn logs_at_info(lease: &LeaseInner) -> bool {
         Some(Schedule::Cron(window)) => Some(window.period()),
         schedule => schedule.and_then(Schedule::period),
     };
-    period >= Some(MIN_INFO_PERIOD) && !is_inner_job(lease)
+    period >= Some(MIN_INFO_PERIOD) && !lease.is_inner_job()
 }
 
-pub(super) fn is_inner_job(lease: &LeaseInner) -> bool {
-    lease.jobs().nth(1).is_some()
+fn acquired_at(lease: &LeaseInner) -> SystemTime {
+    let now = lease.context().wall_clock.now();
+    now.checked_sub(lease.held.age()).unwrap_or(now)
 }
 
-fn due_text(lease: &LeaseInner) -> String {
+/// With `every`, a run is due when the previous period ends, or immediately if there is no last-run record.
+fn due(lease: &LeaseInner) -> Option<SystemTime> {
+    match (lease.plan.schedule()?, last_run(lease)) {
+        (Schedule::Every(period), Some(last)) => {
+            after(acquired_at(lease), period).checked_sub(last.since_begin())
+        }
+        (Schedule::Every(_), None) => Some(acquired_at(lease)),
+        (schedule, _) => schedule.due(),
+    }
+}
+
+fn due_text(lease: &LeaseInner, due: Option<SystemTime>) -> String {
     let tick = lease.plan.schedule().map_or(0, |it| it.job().tick);
-    let due = lease.run.due();
     due.map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
 }
 
-fn reason(lease: &LeaseInner) -> &'static str {
+fn reason(lease: &LeaseInner, due: Option<SystemTime>, is_retry: bool) -> &'static str {
     let on_time = match lease.plan.schedule() {
-        Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + window.longest_delay(lease.context()),
+        Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + longest_delay(window, lease.context()),
         _ => MAX_ON_TIME_DELAY,
     };
-    let is_late = lease
-        .run
-        .due()
-        .is_some_and(|due| span(due, acquired_at(lease)) > on_time);
-    if is_late && lease.run.is_takeover() {
+    let is_late = due.is_some_and(|due| span(due, acquired_at(lease)) > on_time);
+    if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
         return "takeover";
     }
-    if lease.run.is_retry() {
+    if is_retry {
         return "retry";
     }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::manager::LockRequest;
-use crate::quorum::{Schedule, Tick};
+use crate::schedule::{Schedule, Tick};
 
 /// Type parameter of a [`LockRequest`] for a job, which succeeds once per due time, period or tick.
 #[derive(Clone, Copy, Debug)]

@@ -8,8 +8,8 @@ use crate::error::LockError;
 use crate::key::LockKey;
 use crate::lease::current;
 use crate::manager::{LockManager, ManagerInner, RERUNS_CHANGED};
-use crate::quorum::CatchUpWindow;
 use crate::quorum::reruns::{RERUN_TTL, Rerun, Reruns};
+use crate::schedule::CatchUpWindow;
 use crate::util::random::random;
 use crate::util::wall_clock::after;
 
@@ -32,7 +32,7 @@ impl LockManager {
     #[doc(alias("rerun", "trigger"))]
     pub async fn request_run(&self, key: impl Into<LockKey>) -> Result<(), LockError> {
         let quorum = &self.inner.quorum;
-        let lock = admin::inspect_with_runs(quorum, key.into()).await?;
+        let lock = admin::inspect(quorum, key.into(), admin::NO_PERMITS, None).await?;
         admin::warn_if_unknown(&lock);
         let key = lock.key;
         let now = quorum.context.wall_clock.now();

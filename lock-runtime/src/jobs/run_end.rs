@@ -1,4 +1,4 @@
-//! Classifies the end of a job's run, for its recent runs, its log line and `repeat`.
+//! The classification of a run's end: its outcome, and what has stopped it.
 
 use std::iter::once;
 
@@ -25,16 +25,11 @@ pub(super) enum StoppedBy {
 
 impl RunEnd {
     pub(super) fn of(lease: &LeaseInner) -> Self {
-        if lease.completed_run().is_some() {
-            return Self {
-                outcome: RunOutcome::Succeeded,
-                stopped_by: None,
-            };
-        }
         let was_for_shutdown = lease.ending.was_for_shutdown();
         let was_for_shutdown = was_for_shutdown.unwrap_or_else(|| lease.is_shutting_down());
 
         let outcome = match (lease.ending.body(), losses(lease).next()) {
+            _ if lease.completed_run().is_some() => RunOutcome::Succeeded,
             (Some(BodyEnd::Panicked), _) => RunOutcome::Panicked,
             (_, Some(Loss::MaxHold)) => RunOutcome::ExceededMaxHold,
             (_, Some(Loss::Paused | Loss::ShutDown)) => RunOutcome::Stopped,
@@ -50,7 +45,7 @@ impl RunEnd {
         };
         Self {
             outcome,
-            stopped_by,
+            stopped_by: stopped_by.filter(|_| outcome != RunOutcome::Succeeded),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::LeaseInner;
 use super::job_run::run_time;
-use crate::quorum::Schedule;
+use crate::schedule::Schedule;
 use crate::telemetry::{STUCK_LINES, log, report};
 
 /// Logs a warning if a job without `max_hold` is still running when its next run is due. The renewer calls this

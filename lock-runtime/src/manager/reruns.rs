@@ -95,8 +95,8 @@ impl KnownReruns {
         }
         *last = Some(quorum.context.now());
         drop(last);
-        // The task timestamps new requests, but can only extrapolate from the last reading of a user's clock.
-        quorum.context.wall_clock.now();
+        // The task timestamps new requests.
+        quorum.context.wall_clock.refresh();
         let known = Arc::clone(self);
         let task_quorum = Arc::clone(quorum);
         let key = key.clone();

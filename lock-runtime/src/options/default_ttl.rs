@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Job, LockOptions, Work};
 use crate::context::Context;
-use crate::quorum::Schedule;
+use crate::schedule::Schedule;
 use crate::util::wall_clock::{WallClock, span};
 
 const DEFAULT_TTL: Duration = Duration::from_secs(30);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Body, OnCancel, OnLost, RedisUse, Role, Storage, Timetable};
+use super::{Body, OnCancel, OnLost, RedisUse, Role, Storage};
 use crate::context::Origin;
 use crate::key::{LockKey, PerKey};
-use crate::quorum::Schedule;
 use crate::registry::Registered;
+use crate::schedule::{Schedule, Timetable};
 
 /// The upper bound of [`LockSettings::database_timeout`], which also applies with `wait = forever`.
 const MAX_DATABASE_TIMEOUT: Duration = Duration::from_hours(24);
@@ -99,6 +99,11 @@ impl Plan {
 
     pub(crate) fn schedule(&self) -> Option<Schedule> {
         self.job()?.schedule
+    }
+
+    /// The period of a job with `every`.
+    pub(crate) fn period(&self) -> Option<Duration> {
+        self.schedule()?.period()
     }
 
     pub(crate) fn timetable(&self) -> Option<&Timetable> {

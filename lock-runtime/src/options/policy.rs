@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::{LockSettings, Plan, Role, Storage, Timetable, Work};
+use super::{LockSettings, Plan, Role, Storage, Work};
 use crate::context::Origin;
 use crate::key::LockKey;
 use crate::local_queue::HandoverNeeds;
 use crate::node::{Lookup, ResultLookup};
-use crate::quorum::Schedule;
+use crate::schedule::{Schedule, Timetable};
 
 /// The free memory that a node needs to store a fencing token.
 const TOKEN_BYTES: usize = 256;

@@ -1,6 +1,6 @@
 //! What the commands that change a lock share: they inspect it first, need `--yes`, and print it with their outcome.
 
-use lock_runtime::__private::Escaped;
+use lock_runtime::__private::{Escaped, is_in_memory};
 use lock_runtime::admin::{Inspection, LockStatus};
 
 use super::{Format, Output, Target, Tools, warn_if_unused};
@@ -64,7 +64,7 @@ impl Change {
     /// Fails for a key that may be mistyped, because the command would report a success without any effect.
     pub(super) fn require_known(&self) -> Result<(), Exit> {
         let Self { lock, key, .. } = self;
-        if lock.is_known() || is_in_memory(lock) {
+        if lock.is_known() || is_in_memory(&self.tools.locks) {
             Ok(())
         } else if lock.status() == LockStatus::Unknown {
             Err(too_few_nodes(lock))
@@ -75,22 +75,15 @@ impl Change {
             )))
         }
     }
-}
 
-pub(super) fn require_servers(lock: &Inspection, change: &str) -> Result<(), Exit> {
-    if is_in_memory(lock) {
-        let fix = "set LOCK_NODES to the servers of your services";
-        let message = format!("no replica can see {change} in memory(); {fix}");
-        return Err(Exit::new(USAGE, message));
+    pub(super) fn require_servers(&self, change: &str) -> Result<(), Exit> {
+        if is_in_memory(&self.tools.locks) {
+            let fix = "set LOCK_NODES to the servers of your services";
+            let message = format!("no replica can see {change} in memory(); {fix}");
+            return Err(Exit::new(USAGE, message));
+        }
+        Ok(())
     }
-    Ok(())
-}
-
-/// Returns whether all nodes are in-memory nodes. A real server whose name starts with `memory` is told apart by the
-/// port or socket path in its name.
-pub(super) fn is_in_memory(lock: &Inspection) -> bool {
-    let mut names = lock.nodes.iter().map(|node| &node.node);
-    names.all(|name| name.starts_with("memory") && !name.contains([':', '/']))
 }
 
 pub(super) fn too_few_nodes(lock: &Inspection) -> Exit {

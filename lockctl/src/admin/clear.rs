@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use lock_runtime::__private::{Purpose, has_no_redis};
+use lock_runtime::__private::{Purpose, is_in_memory};
 use lock_runtime::admin::LockStatus;
 
-use super::change::{Change, is_in_memory, nothing_done, too_few_nodes};
+use super::change::{Change, nothing_done, too_few_nodes};
 use super::{NO_DATABASE, Target, Tools};
 use crate::exit::{Exit, warn};
 use crate::settings::Settings;
@@ -42,7 +42,7 @@ async fn clear_last_run(change: &mut Change) -> Result<(), Exit> {
 
     let only_in_database = change.tools.clear_last_run(&change.lock.key).await?;
     report_cleared(change, only_in_database).await;
-    if lacks_redis(change) {
+    if is_in_memory(&change.tools.locks) {
         let advice = "A replica without Redis keeps its last run in memory, so restart all replicas first.\n";
         change.output.text.push_str(advice);
     }
@@ -73,10 +73,6 @@ fn require(change: &Change, exists: bool, what: &str) -> Result<(), Exit> {
     }
 }
 
-fn lacks_redis(change: &Change) -> bool {
-    has_no_redis(&change.tools.locks) || is_in_memory(&change.lock)
-}
-
 async fn report_cleared(change: &mut Change, only_in_database: bool) {
     if only_in_database {
         warn(
@@ -88,7 +84,7 @@ async fn report_cleared(change: &mut Change, only_in_database: bool) {
 
     let last_run = change.lock.last_run.as_ref();
     let has_due_time = last_run.is_some_and(|run| run.due().is_some());
-    let limit = match (has_due_time, lacks_redis(change)) {
+    let limit = match (has_due_time, is_in_memory(&change.tools.locks)) {
         (false, _) => "",
         (true, true) => "; with cron, only within catch_up after a due time",
         (true, false) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_runtime::__private::{Escaped, HumanDuration};
 use lock_runtime::admin::{Inspection, LockStatus, Pause, RunOutcome};
 
-use super::change::{Change, nothing_done, require_servers};
+use super::change::{Change, nothing_done};
 use super::{Target, json};
 use crate::exit::{Exit, OUTAGE, warn};
 use crate::settings::Settings;
@@ -36,7 +36,7 @@ async fn begin(change: &mut Change, time: Duration, force: bool) -> Result<(), E
     }
     let (key, stopped) = (change.key.clone(), stopped(&change.lock));
     change.confirm(&format!("pause {key}{stopped}"))?;
-    require_servers(&change.lock, "a pause")?;
+    change.require_servers("a pause")?;
 
     let pause = change.tools.locks.pause(&change.lock.key, time).await?;
     report_nodes(change, &pause);
@@ -58,7 +58,7 @@ async fn begin(change: &mut Change, time: Duration, force: bool) -> Result<(), E
 
 async fn end(change: &mut Change) -> Result<(), Exit> {
     let key = change.key.clone();
-    require_servers(&change.lock, "a pause")?;
+    change.require_servers("a pause")?;
 
     let pause = change.tools.locks.resume(&change.lock.key).await?;
     report_nodes(change, &pause);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use lock_runtime::__private::Purpose;
 use lock_runtime::{LastRun, LockError};
 
-use super::change::{Change, nothing_done, require_servers};
+use super::change::{Change, nothing_done};
 use super::{Target, Tools};
 use crate::exit::Exit;
 use crate::settings::{Settings, require_redis};
@@ -33,7 +33,7 @@ async fn request(change: &mut Change, force: bool) -> Result<(), Exit> {
         tools, lock, key, ..
     } = &*change;
     change.confirm(&format!("ask for a run of the job {key}"))?;
-    require_servers(lock, "a request")?;
+    change.require_servers("a request")?;
 
     let refuse = |last_run: &LastRun| {
         let fix = "to repeat it, use `rerun` without --now first. If its schedule has changed, start a replica with the new one first";

@@ -8,7 +8,7 @@ use lock_tests::logs;
 use tokio::time::{Instant, sleep};
 
 use crate::node::{Run, RunOutcome, RunsUpdate};
-use crate::quorum::Crashes;
+use crate::schedule::Crashes;
 use crate::util::fmt::HumanDuration;
 use crate::{LockManager, LockRequest, Once};
 

@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
-use crate::options::Calendar;
+use crate::schedule::Calendar;
 
 /// A cron expression with a time zone.
 ///

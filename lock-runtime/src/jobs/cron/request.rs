@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ToCron;
 use crate::jobs::Once;
 use crate::manager::LockRequest;
-use crate::options::Timetable;
+use crate::schedule::Timetable;
 
 const DEFAULT_CATCH_UP: Duration = Duration::from_hours(1);
 

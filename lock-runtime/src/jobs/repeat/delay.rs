@@ -7,9 +7,20 @@ use std::time::{Duration, SystemTime};
 
 use super::feedback::JobReport;
 use crate::acquire::TAKEOVER_TIME;
-use crate::quorum::CatchUpWindow;
+use crate::context::Context;
+use crate::schedule::CatchUpWindow;
 use crate::util::time::between;
 use crate::util::wall_clock::{after, span};
+
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// Returns the longest random delay between the due time and the call of `repeat`. A manager for tests stays exact.
+pub(in crate::jobs) fn longest_delay(window: CatchUpWindow, context: &Context) -> Duration {
+    if context.test_mode.is_some() {
+        return Duration::ZERO;
+    }
+    MAX_DELAY.min(span(window.due, window.closes) / 60)
+}
 
 /// A part of the longest delay. It is random, or the replica with the earliest clock would get every job.
 ///
@@ -25,7 +36,7 @@ impl Delay {
     /// Returns when to call the job for the due time `due`.
     pub(super) fn after(self, report: &JobReport, due: SystemTime) -> SystemTime {
         let window = open_window(report, due);
-        let longest = window.map(|it| it.longest_delay(&report.manager.context));
+        let longest = window.map(|it| longest_delay(it, &report.manager.context));
         after(due, longest.unwrap_or_default().mul_f64(self.0))
     }
 }
@@ -34,7 +45,7 @@ impl Delay {
 /// longest delay, and then at most half the remaining catch-up window, so that a lone replica does not miss the run.
 pub(super) fn head_start(report: &JobReport, from: SystemTime) -> Duration {
     open_window(report, from).map_or(TAKEOVER_TIME, |window| {
-        let last_start = after(window.due, window.longest_delay(&report.manager.context));
+        let last_start = after(window.due, longest_delay(window, &report.manager.context));
         span(from, last_start) + TAKEOVER_TIME.min(span(from, window.closes) / 2)
     })
 }
@@ -43,7 +54,7 @@ pub(super) fn head_start(report: &JobReport, from: SystemTime) -> Duration {
 /// that moment and the others delay their calls.
 pub(super) fn wait_after(report: &JobReport, window: CatchUpWindow) -> Option<Duration> {
     let next = open_window(report, window.closes)?;
-    let is_delayed = !next.longest_delay(&report.manager.context).is_zero();
+    let is_delayed = !longest_delay(next, &report.manager.context).is_zero();
     is_delayed.then(|| head_start(report, next.due))
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::mem::DropGuard;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -12,15 +13,18 @@ use futures_util::future::Either;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::hold::Hold;
 use crate::error::LockError;
 use crate::jobs::crashes::CrashDelay;
-use crate::jobs::log;
+use crate::jobs::log::RunLog;
+use crate::jobs::run_end::RunEnd;
 use crate::key::LockKey;
 use crate::lease::{Lease, LeaseInner, current, job_run};
 use crate::manager::ManagerInner;
-use crate::node::StoredRecord;
+use crate::node::{RunOutcome, StoredRecord, StoredValue};
 use crate::options::Plan;
-use crate::quorum::{NotAcquired, Schedule};
+use crate::quorum::NotAcquired;
+use crate::schedule::Schedule;
 use crate::util::mutex::Locked;
 
 tokio::task_local! {
@@ -41,56 +45,82 @@ pub(crate) fn id(plan: &Plan) -> JobId {
     (plan.lock.key.clone(), plan.lock.name)
 }
 
-/// Keeps a failed job from being retried too early when the closure is called for another job. `until` applies only
-/// while the job's schedule equals `schedule`.
-#[derive(Clone, Copy)]
-pub(crate) struct RetryDelay {
-    pub(crate) schedule: Schedule,
-    pub(crate) until: Instant,
-    /// Before this instant, the job does not run even for a later due time, so that another replica can take over.
-    pub(crate) takeover: Instant,
-    /// Whether the next call skips the job even if the delay is over, so that the call reaches the later jobs.
-    pub(crate) forces_skip: bool,
-    /// The end of the catch-up window or period in which the job has failed. Until then, a run is a retry.
-    pub(crate) retries_until: Option<Instant>,
-}
-
-/// The outcome of a job's attempt to acquire its lock.
+/// What one call of a job tells `repeat`.
 pub(crate) struct JobReport {
     pub(crate) manager: Arc<ManagerInner>,
     pub(crate) plan: Plan,
     pub(crate) at: Instant,
-    /// On success, the lease, which later shows whether the run succeeded, and the previous run's last-run record.
-    pub(crate) acquired: Result<(Arc<LeaseInner>, Option<StoredRecord>), NotAcquired>,
-    /// Set if the call has given its lock back, because the job's last runs did not finish.
-    pub(crate) crash_delay: Option<CrashDelay>,
-    _run: Option<AwaitedRun>,
+    pub(super) outcome: Outcome,
 }
 
-/// Leaves the line for a failed run to `repeat`, until this is dropped.
-struct AwaitedRun(Arc<LeaseInner>);
+pub(in crate::jobs) enum Outcome {
+    Ran(AwaitedRun),
+    Done(StoredRecord),
+    Busy,
+    /// No catch-up window is open, and the next one opens after this time.
+    NotDue(Duration),
+    /// The job is due, but this replica must wait for so long.
+    Delayed(Duration, DelayedBy),
+    ShuttingDown,
+    /// Redis is down, or a clock is wrong. That has been logged.
+    Unavailable,
+}
 
-impl AwaitedRun {
-    fn new(lease: &Lease, is_retry: bool) -> Self {
-        lease.inner().run.join_repeat(is_retry);
-        Self(lease.shared())
+pub(in crate::jobs) enum DelayedBy {
+    Failure,
+    Crashes(CrashDelay),
+}
+
+impl Outcome {
+    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>) -> Self {
+        match acquired {
+            Ok(lease) => Self::Ran(AwaitedRun {
+                lease: lease.shared(),
+                last: job_run::last_run(lease.inner()),
+                log: None,
+                end: OnceLock::new(),
+            }),
+            Err(NotAcquired::Done(StoredValue::Run(last))) => Self::Done(last.clone()),
+            Err(NotAcquired::Error(LockError::NotDue { due_in, .. })) => Self::NotDue(*due_in),
+            Err(NotAcquired::Error(LockError::ShuttingDown { .. })) => Self::ShuttingDown,
+            Err(NotAcquired::Error(error)) if error.is_busy() => Self::Busy,
+            Err(_) => Self::Unavailable,
+        }
     }
 }
 
-impl Drop for AwaitedRun {
-    fn drop(&mut self) {
-        self.0.run.leave_repeat();
-        log::ensure_end(&self.0);
+/// A call that has its lock.
+pub(in crate::jobs) struct AwaitedRun {
+    pub(super) lease: Arc<LeaseInner>,
+    /// The last-run record of the previous run.
+    pub(super) last: Option<StoredRecord>,
+    /// `None` if the body has not started.
+    pub(super) log: Option<Arc<RunLog>>,
+    end: OnceLock<RunEnd>,
+}
+
+impl AwaitedRun {
+    /// Call this once the lease has ended. A call whose body never started has no end of its own, and `repeat` does not wait
+    /// for a function that outlives its lock, so both are classified as they stand.
+    pub(super) fn end(&self) -> RunEnd {
+        let given = self.log.as_ref().and_then(|log| log.end.get());
+        *self
+            .end
+            .get_or_init(|| given.copied().unwrap_or_else(|| RunEnd::of(&self.lease)))
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.end().outcome == RunOutcome::Succeeded
     }
 }
 
 /// Marks the running jobs, because `repeat` is dropped during a call of its closure.
 fn mark_abandoned(reports: &Reports) {
     for report in reports.by_job.locked().values() {
-        if let Ok((lease, _)) = &report.acquired
-            && lease.ending.body().is_none()
+        if let Outcome::Ran(AwaitedRun { log: Some(log), .. }) = &report.outcome
+            && log.lease.ending.body().is_none()
         {
-            lease.run.lose_repeat();
+            log.lost_its_repeat.store(true, Ordering::Release);
         }
     }
 }
@@ -99,7 +129,20 @@ impl JobReport {
     /// Whether the job got its lock, but its body could not start because of a transient error in opening its
     /// transaction, typically a database outage.
     pub(super) fn waits_for_database(&self) -> bool {
-        matches!(&self.acquired, Ok((lease, _)) if lease.transactions.waits_for_database())
+        matches!(&self.outcome, Outcome::Ran(run) if run.lease.transactions.waits_for_database())
+    }
+
+    /// Whether the call was skipped because of the time, which says nothing about the state of the job.
+    pub(super) fn was_early(&self) -> bool {
+        matches!(self.outcome, Outcome::NotDue(_) | Outcome::Delayed(..))
+    }
+
+    /// Whether this or another replica has succeeded for the call's due time or period.
+    pub(super) fn is_done(&self) -> bool {
+        match &self.outcome {
+            Outcome::Ran(run) => run.has_succeeded(),
+            outcome => matches!(outcome, Outcome::Done(_)),
+        }
     }
 }
 
@@ -121,8 +164,7 @@ impl InvalidKeys {
 
 /// Collects the job reports during one call of a `repeat` closure.
 pub(crate) struct Reports {
-    retry_delays: HashMap<JobId, RetryDelay>,
-    crash_delays: HashMap<JobId, CrashDelay>,
+    holds: HashMap<JobId, Hold>,
     by_job: Mutex<HashMap<JobId, JobReport>>,
     invalid: OnceLock<LockError>,
     invalid_keys: InvalidKeys,
@@ -136,14 +178,12 @@ impl Reports {
     /// invalid, or if the manager's runtime has no timer.
     pub(crate) async fn collect<T>(
         manager: &ManagerInner,
-        retry_delays: HashMap<JobId, RetryDelay>,
-        crash_delays: HashMap<JobId, CrashDelay>,
+        holds: HashMap<JobId, Hold>,
         invalid_keys: InvalidKeys,
         call: impl Future<Output = T>,
     ) -> Result<(T, HashMap<JobId, JobReport>), LockError> {
         let reports = Arc::new(Self {
-            retry_delays,
-            crash_delays,
+            holds,
             by_job: Mutex::default(),
             invalid: OnceLock::new(),
             invalid_keys,
@@ -209,64 +249,40 @@ impl Reports {
         Err(error)
     }
 
-    /// Returns the time left in the job's retry delay, or `None` if the job may run.
-    pub(in crate::jobs) fn remaining_retry_delay(
-        &self,
-        plan: &Plan,
-        now: Instant,
-    ) -> Option<Duration> {
-        let retry_delay = self.retry_delays.get(&id(plan))?;
-        let until = if plan.schedule() == Some(retry_delay.schedule) {
-            retry_delay.until.max(retry_delay.takeover)
-        } else {
-            retry_delay.takeover
-        };
-        (retry_delay.forces_skip || now < until).then(|| until.saturating_duration_since(now))
+    pub(in crate::jobs) fn hold(&self, plan: &Plan) -> Hold {
+        self.holds.get(&id(plan)).cloned().unwrap_or_default()
     }
 
-    /// Returns the last delay that `repeat` has found for the job, which may be over.
-    pub(in crate::jobs) fn crash_delay(&self, plan: &Plan) -> Option<&CrashDelay> {
-        self.crash_delays.get(&id(plan))
-    }
-
-    fn is_retry(&self, plan: &Plan, now: Instant) -> bool {
-        self.retry_delays.get(&id(plan)).is_some_and(|retry_delay| {
-            plan.schedule() == Some(retry_delay.schedule)
-                && retry_delay.retries_until.is_some_and(|end| now < end)
-        })
-    }
-
-    pub(in crate::jobs) fn add(
-        &self,
-        manager: &Arc<ManagerInner>,
-        plan: &Plan,
-        acquired: &Result<Lease, NotAcquired>,
-        crash_delay: Option<CrashDelay>,
-    ) {
-        let at = manager.context.now();
-        let awaited = |lease| AwaitedRun::new(lease, self.is_retry(plan, at));
+    pub(in crate::jobs) fn add(&self, manager: &Arc<ManagerInner>, plan: &Plan, outcome: Outcome) {
         let report = JobReport {
             manager: Arc::clone(manager),
             plan: plan.clone(),
-            at,
-            acquired: match acquired {
-                Ok(lease) => Ok((lease.shared(), job_run::last_run(lease.inner()))),
-                Err(error) => Err(error.clone()),
-            },
-            crash_delay,
-            _run: acquired.as_ref().ok().map(awaited),
+            at: manager.context.now(),
+            outcome,
         };
+        let has_run = |report: &JobReport| matches!(report.outcome, Outcome::Ran(_));
         let mut by_job = self.by_job.locked();
         // If the closure calls a job twice, a skipped call must not overwrite the report of a run.
-        if acquired.is_ok()
-            || by_job
-                .get(&id(plan))
-                .is_none_or(|earlier| earlier.acquired.is_err())
-        {
+        if has_run(&report) || !by_job.get(&id(plan)).is_some_and(has_run) {
             let replaced = by_job.insert(id(plan), report);
             // Dropping a report can log a line, so unlock first.
             drop(by_job);
             drop(replaced);
         }
+    }
+
+    /// Shares the log of a run that starts. Returns whether the run is a retry, or `None` if `repeat` does not wait for it.
+    pub(in crate::jobs) fn add_log(&self, log: &Arc<RunLog>) -> Option<bool> {
+        let plan = &log.lease.plan;
+        let mut by_job = self.by_job.locked();
+        let report = by_job.get_mut(&id(plan))?;
+        match &mut report.outcome {
+            Outcome::Ran(run) if Arc::ptr_eq(&run.lease, &log.lease) => {
+                run.log = Some(Arc::clone(log));
+            }
+            _ => return None,
+        }
+        let retry = self.hold(plan).retry;
+        Some(retry.is_some_and(|it| it.is_retry(plan.schedule(), report.at)))
     }
 }

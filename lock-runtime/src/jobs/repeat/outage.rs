@@ -1,5 +1,5 @@
-//! What `repeat` does while a job's database is down. During a grace period, that job holds up the later jobs in the
-//! closure. Afterwards, it is skipped so that they can overtake it.
+//! What `repeat` does while a job's database is down. For a limited *hold-up time*, that job holds up the later jobs in
+//! the closure. Afterwards, it is skipped so that they can overtake it.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -9,8 +9,8 @@ use super::plan::Planners;
 
 #[derive(Default)]
 pub(super) struct DatabaseOutage {
-    /// The end of the current outage's grace period.
-    grace_end: Option<Instant>,
+    /// The end of the current outage's hold-up time.
+    hold_up_end: Option<Instant>,
     /// How many jobs the previous call reached, while later jobs are overtaking.
     reached_jobs: usize,
 }
@@ -43,12 +43,11 @@ impl DatabaseOutage {
         planners: &mut Planners,
         now: Instant,
     ) -> bool {
-        self.update_grace_period(call, planners);
-        if self.grace_end.is_some_and(|end| now < end) {
+        self.update_hold_up(call, planners);
+        if self.hold_up_end.is_some_and(|end| now < end) {
             // Without its retry delay, the failing job is retried instead of skipped, which keeps the jobs in order.
             for plan in planners.values_mut() {
-                plan.retry_delay
-                    .take_if(|retry_delay| retry_delay.forces_skip);
+                plan.hold.retry.take_if(|delay| delay.forces_skip);
             }
             self.reached_jobs = 0;
             return false;
@@ -61,24 +60,21 @@ impl DatabaseOutage {
 
         // No job is left to overtake, so the failing jobs are no longer skipped on their behalf.
         self.reached_jobs = 0;
-        for retry_delay in planners
-            .values_mut()
-            .filter_map(|it| it.retry_delay.as_mut())
-        {
-            retry_delay.forces_skip = false;
+        for delay in planners.values_mut().flat_map(|it| &mut it.hold.retry) {
+            delay.forces_skip = false;
         }
         false
     }
 
-    /// All jobs share one grace period, because separate ones would add up. It starts when the failing job got its lock,
+    /// All jobs share one hold-up time, because separate ones would add up. It starts when the failing job got its lock,
     /// because waiting for a connection also delays the later jobs.
-    fn update_grace_period(&mut self, call: Option<AffectedCall>, planners: &Planners) {
+    fn update_hold_up(&mut self, call: Option<AffectedCall>, planners: &Planners) {
         let is_down = planners.values().any(|it| it.is_database_down);
         let end = || {
-            let grace = planners.values().map(|it| it.grace).min()?;
-            call?.since.checked_add(grace)
+            let shortest = planners.values().map(|it| it.max_hold_up).min()?;
+            call?.since.checked_add(shortest)
         };
-        self.grace_end = self.grace_end.or_else(end).filter(|_| is_down);
+        self.hold_up_end = self.hold_up_end.or_else(end).filter(|_| is_down);
     }
 
     /// Whether the call failed, but reached more jobs than the previous one. Without this condition, a job whose key

@@ -17,7 +17,8 @@ use crate::key::{LockKey, PerKey};
 use crate::local_queue::{Turn, handover};
 use crate::options::{LockSettings, RedisUse};
 use crate::quorum::expiry::{End, Expiry};
-use crate::quorum::{Grant, Quorum, Release, Schedule, Tenure};
+use crate::quorum::{Grant, Quorum, Release, Tenure};
+use crate::schedule::Schedule;
 use crate::telemetry::{CALL_LINES, CallLosses, CallMetrics, Loss, log, report};
 use crate::util::mutex::Locked;
 

@@ -111,7 +111,7 @@ impl StoredRecord {
     }
 
     /// How long ago the run succeeded.
-    pub(crate) fn since_success(&self) -> Duration {
+    fn age(&self) -> Duration {
         self.record.after_success.saturating_sub(self.left)
     }
 }
@@ -135,7 +135,7 @@ impl From<&StoredRecord> for LastRun {
         } = *stored.record;
         let counts_for = every.saturating_sub(every / EARLY_DIVISOR);
         Self {
-            age: stored.since_success(),
+            age: stored.age(),
             owner: stored.record.owner.clone(),
             tick: stored.record.order.tick,
             due_in: (!every.is_zero()).then(|| stored.until(counts_for)),

@@ -64,6 +64,12 @@ pub(crate) struct RunsUpdate {
     pub(crate) ttl: Duration,
 }
 
+impl RunsUpdate {
+    pub(crate) fn leaves_out_successes(&self) -> bool {
+        matches!(self.header, Some(Header::After(_)))
+    }
+}
+
 /// The recent runs of a job on one node, with the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct RunList {

@@ -1,5 +1,5 @@
 //! A job's recent runs, which are stored format 11. They are for operators, and for the delay after
-//! [crashes](crate::quorum::Crashes), which is the only decision that depends on them.
+//! [crashes](crate::schedule::Crashes), which is the only decision that depends on them.
 //!
 //! After its optional [header](super::run_list), the value has one line for each run, with the oldest first:
 //!
@@ -144,8 +144,8 @@ impl Run {
         merged
     }
 
-    /// Returns the first of `runs`, which began after the last success. Clocks are compared only if that run is not among
-    /// them.
+    /// Returns the runs that began after the last success. `runs` has the newest first. Clocks are compared only if the
+    /// successful run is not among them.
     pub(crate) fn since_success<'a>(
         runs: &'a [Self],
         success: Option<&LastRun>,
@@ -182,7 +182,43 @@ impl Run {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        /// Each run has a random start. Each of three nodes has lost it (0), has only its start (1), or has its end (2).
+        #[test]
+        fn merged_runs_keep_the_order_of_each_node_and_any_end(history in vec((0..99_u64, [1..3_u8, 0..3_u8, 0..3_u8]), 0..=MAX_RUNS + 3)) {
+            let copy = |id: usize, state: u8| {
+                let outcome = if state == 2 { "5 failed" } else { "- running" };
+                Run::read(&format!("1 {id:032} - - {} {outcome} ", history[id].0)).filter(|_| state > 0)
+            };
+            let ids = || 0..history.len();
+            let nodes = (0..3).map(|node| ids().filter_map(|id| copy(id, history[id].1[node])).collect());
+            let mut nodes: Vec<Vec<Run>> = nodes.collect();
+
+            let best = |id: usize| copy(id, *history[id].1.iter().max()?);
+            let expected: Vec<_> = ids().rev().take(MAX_RUNS).filter_map(best).collect();
+            for _ in 0..3 {
+                nodes.rotate_left(1);
+                prop_assert_eq!(&Run::merge(nodes.clone()), &expected);
+            }
+        }
+
+        #[test]
+        fn runs_that_no_node_has_together_are_merged_by_their_start(mut starts in vec(0..99_u64, 0..MAX_RUNS)) {
+            let node = |(id, start)| Run::read_all(format!("1 {id:032} - - {start} - running ").as_bytes());
+            let merged = Run::merge(starts.iter().enumerate().map(node).collect());
+            starts.sort_by(|one, other| other.cmp(one));
+            let expected = starts.iter().map(|it| UNIX_EPOCH + Duration::from_millis(*it));
+            prop_assert!(merged.iter().map(|run| run.started).eq(expected));
+        }
+    }
 
     #[test]
     fn a_run_reads_back_with_each_outcome_and_label() {

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::record::Schedule;
 use crate::key::LockKey;
 use crate::node::{LockOwner, StoredRecord, StoredValue, latest};
 use crate::quorum::{Grant, Quorum};
+use crate::schedule::Schedule;
 use crate::util::mutex::Locked;
 
 /// The maximum number of jobs with an undelivered record. Beyond that, the nodes learn of a run only when a later call

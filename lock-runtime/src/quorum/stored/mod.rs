@@ -1,13 +1,12 @@
 //! The state that the nodes store besides locks, such as last-run records, results and in-doubt markers. Each kind has
 //! its own rules for agreement. [`lookup`] connects them to the rounds of Redlock.
 
-pub(super) mod crashes;
 mod job_round;
 pub(super) mod late_records;
 mod lookup;
 pub(super) mod mark;
 mod next_due;
-pub(super) mod record;
+mod record;
 pub(crate) mod reruns;
 pub(super) mod reserved_memory;
 pub(super) mod result;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::record::Tick;
 use crate::key::LockKey;
 use crate::node::{Record, latest};
 use crate::quorum::Quorum;
+use crate::schedule::Tick;
 
 impl Quorum {
     /// Moves the next due time in the record for `tick` to the earlier time `next`, after a schedule change. If this

@@ -1,9 +1,4 @@
-//! Job schedules, and the last-run record that a successful run stores.
-//!
-//! For `every`, the record shows when the period began. It blocks further runs for nine tenths of the period, which
-//! allows a timer to fire slightly early. The next period begins one `every` after this one began, rather than when its
-//! run starts. Otherwise, periods would shrink when many processes have timers that fire at different times. If a run
-//! is late by more than a tenth of the period, the new period begins with that run.
+//! Stores and clears the last-run record of a job.
 //!
 //! An operator can clear the last run. Deleting the records would not be enough, because an unreachable node keeps its
 //! copy. A *clearing* therefore acts like a run: it acquires the lock and stores an empty record. Its fencing token is
@@ -12,247 +7,19 @@
 //! A record is sent to all nodes, including those that did not grant the lock, and a delayed release never overwrites a
 //! newer record. [`job_round`](super::job_round) describes how a later caller finds it.
 
-use std::mem::DropGuard;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use super::Found;
 use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{
-    EARLY_DIVISOR, Header, Job, LockOwner, Lookup, Order, Record, RecordValidity, RunsUpdate,
-    StoredRecord, StoredValue,
+    Header, Job, LockOwner, Lookup, Order, Record, RecordValidity, RunsUpdate, StoredRecord,
+    StoredValue,
 };
 use crate::quorum::rules::fence::Block;
 use crate::quorum::{Grant, Quorum};
-use crate::util::wall_clock::span;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Schedule {
-    Every(Duration),
-    Tick(Tick),
-    /// A cron job, which uses its due time as the tick.
-    Cron(CatchUpWindow),
-}
-
-/// The interval in which the run for one due time may start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CatchUpWindow {
-    pub(crate) due: SystemTime,
-    /// The end of `catch_up`, or the next due time if that is earlier. A rerun request can extend it up to `next`.
-    pub(crate) closes: SystemTime,
-    pub(crate) next: SystemTime,
-    /// The due time after the next one.
-    pub(crate) after_next: SystemTime,
-}
-
-impl CatchUpWindow {
-    /// The shorter of the next two intervals, so that a gap such as a weekend does not count.
-    pub(crate) fn period(&self) -> Duration {
-        span(self.due, self.next).min(span(self.next, self.after_next))
-    }
-}
-
-/// Identifies one run of a job: a timestamp or a non-negative integer that increases from run to run.
-///
-/// Convert other timestamp types, such as `chrono`'s `DateTime`, to [`SystemTime`] first.
-#[derive(Clone, Copy, Debug, Eq)]
-pub struct Tick {
-    /// The tick's value, or `None` if it is negative or out of range.
-    pub(crate) number: Option<u64>,
-    /// Whether `number` is a Unix timestamp in milliseconds.
-    is_timestamp: bool,
-    /// Whether the timestamp had a sub-millisecond part, which suggests that it was read from a clock.
-    pub(crate) is_from_clock: bool,
-    /// How long the nodes keep this tick's last-run record.
-    retention: Duration,
-    /// Whether they keep it for at least [`LONG_TICK_RETENTION`], which inner jobs do not inherit.
-    is_kept_long: bool,
-}
-
-impl Tick {
-    /// Whether the same value may stand for a later run too, as a month does. Its record must then expire soon.
-    fn can_recur(self) -> bool {
-        !self.is_timestamp && self.number < Some(FIRST_UNIQUE_NUMBER)
-    }
-}
-
-impl PartialEq for Tick {
-    fn eq(&self, other: &Tick) -> bool {
-        (self.number, self.is_timestamp) == (other.number, other.is_timestamp)
-    }
-}
-
-macro_rules! numbers_are_ticks {
-    ($($number:ty),+) => {$(
-        impl From<$number> for Tick {
-            fn from(number: $number) -> Self {
-                Self {
-                    number: number.try_into().ok(),
-                    is_timestamp: false,
-                    is_from_clock: false,
-                    retention: TICK_RETENTION,
-                    is_kept_long: false,
-                }
-            }
-        }
-    )+};
-}
-
-numbers_are_ticks!(i32, i64, u32, u64);
-
-impl From<SystemTime> for Tick {
-    fn from(time: SystemTime) -> Self {
-        let since = time.duration_since(UNIX_EPOCH).ok();
-        Self {
-            number: since.and_then(|since| since.as_millis().try_into().ok()),
-            is_timestamp: true,
-            is_from_clock: since.is_some_and(|since| since.subsec_nanos() % 1_000_000 != 0),
-            retention: TICK_RETENTION,
-            is_kept_long: false,
-        }
-    }
-}
-
-/// The minimum retention of the last-run record of a job with `tick` or `cron`, and of the empty record that replaces a
-/// last run when an operator clears it. It exceeds a week, so that a weekly job finds its last run.
-const TICK_RETENTION: Duration = Duration::from_hours(8 * 24);
-
-/// Numbers from here on are taken to increase forever. It lies between `MMYYYY`, which does not, and `YYYYMM`.
-const FIRST_UNIQUE_NUMBER: u64 = 200_000;
-
-/// The minimum retention of a tick that cannot recur: in the database, and on the nodes if its job has a single key. It is
-/// long enough for a yearly job.
-pub(crate) const LONG_TICK_RETENTION: Duration = Duration::from_hours(400 * 24);
-
-/// The minimum retention of the record of a job with `every`, so that operators have time to inspect it.
-const MIN_PERIOD_RETENTION: Duration = Duration::from_hours(24);
-
-impl Schedule {
-    /// Returns the parameters with which the nodes check whether the job is done.
-    pub(crate) fn job(self) -> Job {
-        Job {
-            tick: self.tick().and_then(|tick| tick.number).unwrap_or(0),
-            validity: match self {
-                Self::Every(every) => {
-                    RecordValidity::For(every.saturating_sub(every / EARLY_DIVISOR))
-                }
-                Self::Tick(_) | Self::Cron(_) => RecordValidity::Always,
-            },
-            is_timestamp: self.due().is_some(),
-            retention: self.retention(),
-        }
-    }
-
-    /// Extends a tick's retention to that of the `enclosing` job, which may run again for the same time.
-    pub(crate) fn inherit_retention(&mut self, enclosing: Self) {
-        if let Self::Tick(tick) = self
-            && !tick.can_recur()
-        {
-            tick.retention = tick.retention.max(match enclosing {
-                Self::Tick(outer) => outer.retention,
-                _ => enclosing.retention(),
-            });
-        }
-    }
-
-    /// Keeps a tick for [`LONG_TICK_RETENTION`], because a scheduler can pass it until the next one is due.
-    pub(crate) fn keep_long(&mut self) {
-        if let Self::Tick(tick) = self {
-            tick.is_kept_long = !tick.can_recur();
-        }
-    }
-
-    pub(crate) fn period(self) -> Option<Duration> {
-        match self {
-            Self::Every(every) => Some(every),
-            Self::Tick(_) | Self::Cron(_) => None,
-        }
-    }
-
-    fn tick(self) -> Option<Tick> {
-        match self {
-            Self::Every(_) => None,
-            Self::Tick(tick) => Some(tick),
-            Self::Cron(window) => Some(window.due.into()),
-        }
-    }
-
-    /// Returns the tick as a timestamp, if it is one.
-    pub(crate) fn due(self) -> Option<SystemTime> {
-        let millis = self.tick().filter(|tick| tick.is_timestamp)?.number?;
-        UNIX_EPOCH.checked_add(Duration::from_millis(millis))
-    }
-
-    /// Returns the time from the start of a run to the end of its period. `last` is the previous run's record.
-    pub(crate) fn rest_of_period(every: Duration, last: Option<&StoredRecord>) -> Duration {
-        let schedule = Self::Every(every);
-        every
-            .saturating_add(schedule.retention())
-            .saturating_sub(schedule.after_begin(last, Duration::ZERO))
-    }
-
-    /// How long the nodes keep the record after the run.
-    fn retention(self) -> Duration {
-        match self {
-            Self::Every(every) => every.saturating_mul(2).max(MIN_PERIOD_RETENTION),
-            Self::Tick(tick) if tick.is_kept_long => tick.retention.max(LONG_TICK_RETENTION),
-            Self::Tick(tick) => tick.retention,
-            Self::Cron(window) => {
-                let two_periods = span(window.due, window.after_next);
-                two_periods
-                    .saturating_add(two_periods / 8)
-                    .max(TICK_RETENTION)
-            }
-        }
-    }
-
-    /// Returns the time from the start of the period until the record expires. `run` is the run's duration.
-    fn after_begin(self, last: Option<&StoredRecord>, run: Duration) -> Duration {
-        let retention = self.retention().saturating_add(run);
-        let (Self::Every(every), Some(last)) = (self, last) else {
-            return retention;
-        };
-        let since_begin = last.since_begin();
-        let is_on_time = since_begin.abs_diff(every) <= every / EARLY_DIVISOR;
-        if !is_on_time {
-            return retention;
-        }
-        retention.saturating_add(since_begin).saturating_sub(every)
-    }
-
-    /// Builds the record of a successful run that took `run`. `last` is the previous record, as read when the run began.
-    pub(super) fn record(
-        self,
-        last: Option<&StoredRecord>,
-        run: Duration,
-        (cleared, token): (u64, u64),
-        owner: LockOwner,
-    ) -> Record {
-        Record {
-            order: Order {
-                cleared,
-                tick: match self {
-                    // Keep the previous tick so that this record sorts later, in case the job used `tick` before.
-                    Self::Every(_) => last.map_or(0, |last| last.record.order.tick),
-                    Self::Tick(_) | Self::Cron(_) => self.job().tick,
-                },
-                token,
-            },
-            after_begin: self.after_begin(last, run),
-            after_success: self.retention(),
-            every: match self {
-                Self::Every(every) => every,
-                Self::Tick(_) | Self::Cron(_) => Duration::ZERO,
-            },
-            next_due: match self {
-                Self::Cron(window) => Tick::from(window.next).number.unwrap_or(0),
-                Self::Every(_) | Self::Tick(_) => 0,
-            },
-            owner,
-        }
-    }
-}
+use crate::schedule::{Schedule, TICK_RETENTION};
 
 impl Grant {
     /// The job's last successful run at the time the lock was granted.
@@ -338,9 +105,6 @@ impl Quorum {
             ttl: last.left,
             run: None,
         };
-        self.context.lifecycle.unreported_runs.enter();
-        let context = Arc::clone(&self.context);
-        let awaited = DropGuard::new(context, |it| it.lifecycle.unreported_runs.leave());
-        self.update_runs(key, &update, awaited);
+        self.update_runs(key, &update, self.context.lifecycle.unreported_runs.guard());
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::error::{LockError, NodeVote};
+use crate::error::LockError;
 use crate::key::LockKey;
 use crate::node::{NodeError, RERUNS, RERUNS_LOCK, Text};
 use crate::quorum::{AcquireRequest, Grant, NotAcquired, Quorum, Strategy};
@@ -42,10 +42,7 @@ impl Quorum {
     /// Reads the rerun requests from at least a majority, keeping the newest for each job. `key` is used only in errors.
     pub(crate) async fn reruns(&self, key: &LockKey) -> Result<Reruns, LockError> {
         let wire_key = self.reruns_key();
-        let deadline = self.long_deadline();
-        let values = self.ask_all(deadline, |node, _| {
-            node.get(Arc::clone(&wire_key), deadline)
-        });
+        let values = self.ask_patiently(&[], |node, until| node.get(Arc::clone(&wire_key), until));
         let values = self.require_majority(key, values.await)?;
         let mut reruns = Reruns::new();
         for (key, rerun) in values.iter().flatten().flat_map(parse_reruns) {
@@ -78,14 +75,8 @@ impl Quorum {
         }
         let wire_key = self.reruns_key();
         let text = Arc::from(text.into_bytes());
-        let deadline = self.long_deadline();
-        let written = self.ask_all(deadline, |node, _| {
-            node.put(
-                Arc::clone(&wire_key),
-                Arc::clone(&text),
-                RERUN_TTL,
-                deadline,
-            )
+        let written = self.ask_patiently(&[], |node, until| {
+            node.put(Arc::clone(&wire_key), Arc::clone(&text), RERUN_TTL, until)
         });
         self.require_majority(key, written.await)?;
         drop(grant.release().confirmed().await);
@@ -119,19 +110,10 @@ impl Quorum {
         key: &LockKey,
         answers: Vec<Result<T, NodeError>>,
     ) -> Result<Vec<T>, LockError> {
-        if answers.iter().flatten().count() >= self.majority() {
-            return Ok(answers.into_iter().flatten().collect());
+        match self.count_failures(answers.iter().map(|it| it.as_ref().err())) {
+            (true, _) => Ok(answers.into_iter().flatten().collect()),
+            (false, votes) => Err(LockError::no_quorum(key, NO_QUORUM_REASON, votes)),
         }
-        let failed = self.nodes.iter().zip(answers).filter_map(|(node, answer)| {
-            let node = Arc::clone(node.name());
-            let vote = (&answer.err()?).into();
-            Some(NodeVote { node, vote })
-        });
-        Err(LockError::no_quorum(
-            key,
-            NO_QUORUM_REASON,
-            failed.collect(),
-        ))
     }
 }
 

@@ -42,25 +42,15 @@ impl Quorum {
         });
     }
 
-    /// Returns what each node has of the job's recent runs. That is nothing for the nodes for which `skips` is true.
+    /// Returns what each node has of the job's recent runs. It skips the nodes that have an entry in `failed`.
     pub(crate) async fn runs(
         &self,
         key: &LockKey,
-        skips: impl Fn(usize) -> bool,
+        failed: &[Option<NodeError>],
     ) -> Vec<Result<RunList, NodeError>> {
         let key = Arc::from(runs_key(&key.prefixed(&self.context.prefix)));
-        let deadline = self.long_deadline();
-        let values = self.ask_all(deadline, |node, position| {
-            if skips(position) {
-                return Box::pin(ready(Ok(None)));
-            }
-            node.get(Arc::clone(&key), deadline)
-        });
-        values
-            .await
-            .into_iter()
-            .map(|value| value.map(parse))
-            .collect()
+        let values = self.ask_patiently(failed, |node, until| node.get(Arc::clone(&key), until));
+        values.await.into_iter().map(|it| it.map(parse)).collect()
     }
 
     /// Returns the job's recent runs as soon as a majority has responded, or `None` if none does within `node_timeout`.

@@ -1,7 +1,7 @@
 use std::time::UNIX_EPOCH;
 
 use super::*;
-use crate::quorum::CatchUpWindow;
+use crate::schedule::CatchUpWindow;
 
 const MINUTE: Duration = Duration::from_mins(1);
 

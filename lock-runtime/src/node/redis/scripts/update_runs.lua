@@ -16,9 +16,13 @@ local old_runs = string.sub(stored, #old_header + 1)
 
 local kind, subject = string.match(header, '^1 @(%S+) (%S+)')
 local old_kind, old_subject = string.match(old_header, '^1 @(%S+) (%S+)')
-if kind == old_kind and subject == old_subject or old_kind == 'scheduled' and kind ~= 'scheduled' then
+if old_kind == 'scheduled' and kind == 'scheduled' then
+  header = subject == old_subject and old_header or header
+elseif old_kind == 'scheduled' then
   header = old_header
-elseif kind == 'after' and (old_kind or subject ~= '-' and not string.find(old_runs, '1 ' .. subject, 1, true)) then
+elseif old_kind and kind == 'after' and subject ~= old_subject then
+  old_runs = ''
+elseif not old_kind and kind == 'after' and subject ~= '-' and not string.find(old_runs, '1 ' .. subject, 1, true) then
   -- These runs precede a success that they do not include.
   old_runs = ''
 end

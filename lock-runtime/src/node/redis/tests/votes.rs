@@ -3,7 +3,7 @@
 use super::responses::release_with_result;
 use super::*;
 use crate::node::{Fence, Lookup, Record, ResultLookup, StoredRecord, StoredValue};
-use crate::quorum::Schedule;
+use crate::schedule::Schedule;
 
 const TTL: Duration = Duration::from_secs(30);
 

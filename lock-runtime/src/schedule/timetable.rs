@@ -4,11 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::context::Context;
-use crate::quorum::CatchUpWindow;
 use crate::util::wall_clock::{after, span};
-
-const MAX_DELAY: Duration = Duration::from_secs(1);
 
 /// Computes a job's due times, which fall on whole seconds. It is a trait so that only the implementing module needs
 /// the `cron` feature.
@@ -65,16 +61,24 @@ impl Timetable {
     }
 }
 
+/// The interval in which the run for one due time may start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CatchUpWindow {
+    pub(crate) due: SystemTime,
+    /// The end of `catch_up`, or the next due time if that is earlier. A rerun request can extend it up to `next`.
+    pub(crate) closes: SystemTime,
+    pub(crate) next: SystemTime,
+    /// The due time after the next one.
+    pub(crate) after_next: SystemTime,
+}
+
 impl CatchUpWindow {
     pub(crate) fn is_open(&self, now: SystemTime) -> bool {
         (self.due..self.closes).contains(&now)
     }
 
-    /// Returns the longest random delay between the due time and the call of `repeat`. A manager for tests stays exact.
-    pub(crate) fn longest_delay(&self, context: &Context) -> Duration {
-        if context.test_mode.is_some() {
-            return Duration::ZERO;
-        }
-        MAX_DELAY.min(span(self.due, self.closes) / 60)
+    /// The shorter of the next two intervals, so that a gap such as a weekend does not count.
+    pub(crate) fn period(&self) -> Duration {
+        span(self.due, self.next).min(span(self.next, self.after_next))
     }
 }

@@ -17,7 +17,7 @@ const DELAYS: [Duration; 3] = [
     Duration::from_mins(16),
 ];
 
-/// The runs in a row that did not finish, if they delay their job.
+/// Consecutive crashes, and the delay that they cause.
 pub(crate) struct Crashes<'a> {
     pub(crate) count: usize,
     pub(crate) latest: &'a Run,
@@ -26,8 +26,8 @@ pub(crate) struct Crashes<'a> {
 }
 
 impl<'a> Crashes<'a> {
-    /// Finds them in `runs`, which have the newest first, and none of which is still running. A request for a run at
-    /// `requested_at` lifts the delay until the next run starts.
+    /// Returns `None` if the job may run now. `runs` has the newest first, and none of them may still be running. A request
+    /// for a run at `requested_at` lifts the delay until the next run starts.
     pub(crate) fn find(
         runs: &'a [Run],
         success: Option<&LastRun>,
