@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use super::check::{Finding, FindingKind, Report, Severity, check};
 use super::listing::{Listing, list, pattern};
-use super::{
-    Clear, Inspection, LockStatus, NO_PERMITS, OTHER_PERMITS, ReceiptKind, clear, inspect,
-};
+use super::reading::Reading;
+use super::{Clear, Inspection, LockStatus, OTHER_PERMITS, ReceiptKind, clear, inspect};
 use crate::database::limits::Limits;
 use crate::database::receipt::Stored;
 use crate::database::{Database, exposure, locked_row};
@@ -96,8 +95,14 @@ impl<D: Database> WithDatabase<D> {
             |lock: &&mut Inspection| lock.doubt.is_some() && lock.receipt.is_none();
         for lock in listing.locks.iter_mut().filter(may_be_resolved) {
             let stored = locked_row::read(&self.database, self.limits(DATABASE_TIMEOUT), &lock.key);
-            if let stored @ Some(_) = stored.await? {
-                *lock = inspect(&self.quorum, lock.key.clone(), NO_PERMITS, stored).await?;
+            let table = Reading {
+                receipt: stored.await?,
+                ..Reading::default()
+            };
+            lock.receipt = table.receipt_kind();
+            if let Some(result) = table.result() {
+                lock.result.get_or_insert(result);
+                lock.doubt = None;
             }
         }
         Ok(listing)

@@ -156,7 +156,7 @@ impl Reading {
         Crashes::find(runs, self.last_run().as_ref(), requested_at, now).map(|it| it.left)
     }
 
-    fn receipt_kind(&self) -> Option<ReceiptKind> {
+    pub(super) fn receipt_kind(&self) -> Option<ReceiptKind> {
         Some(match self.receipt.as_ref()?.read() {
             None => ReceiptKind::Unreadable,
             Some(Receipt::Done(Done::Run(_))) => ReceiptKind::JobRun,
@@ -166,7 +166,7 @@ impl Reading {
     }
 
     /// A result in Redis takes precedence over one in the database, because a call finds the Redis copy first.
-    fn result(&self) -> Option<StoredResult> {
+    pub(super) fn result(&self) -> Option<StoredResult> {
         let stored = self.receipt.as_ref();
         self.result_on_nodes().or_else(|| match stored?.read()? {
             Receipt::Done(Done::Result(content)) => Some(describe(&content, stored?.left, 0)),

@@ -123,6 +123,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
     for keys in keys.chunks(BATCH_SIZE) {
         let read = |key| reading::read(quorum, key, errors.clone());
         let responses = join_all(keys.iter().map(read)).await;
+        let now = quorum.context.wall_clock.now();
         for (key, (mut reading, failed)) in keys.iter().zip(responses) {
             for (error, failed) in errors.iter_mut().zip(failed) {
                 *error = error.take().or(failed);
@@ -140,7 +141,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
                 )
                 .await;
             }
-            let lock = reading.derive(key.clone(), quorum.context.wall_clock.now());
+            let lock = reading.derive(key.clone(), now);
             if lock.has_own_row() || !lock.permits.is_empty() || lock.permits_error.is_some() {
                 locks.push(lock);
             }

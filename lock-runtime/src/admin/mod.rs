@@ -69,6 +69,7 @@ pub(crate) async fn inspect(
     let runtime = &quorum.context.runtime;
     let work = reading::with_request(Arc::clone(quorum), key.clone());
     let mut reading = runtime.run_to_end(work).await;
+    let now = quorum.context.wall_clock.now();
     if let Some(mut read) = reading.take_if(|_| !permits.is_empty()) {
         let (quorum, key) = (Arc::clone(quorum), key.clone());
         let work = async move {
@@ -83,7 +84,7 @@ pub(crate) async fn inspect(
         ..Reading::of(by_node(quorum, None))
     });
     reading.receipt = receipt;
-    Ok(reading.derive(key, quorum.context.wall_clock.now()))
+    Ok(reading.derive(key, now))
 }
 
 /// Warns of a key that may be mistyped, before a pause or a request for a run that would then have no effect.

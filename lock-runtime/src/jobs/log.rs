@@ -27,11 +27,10 @@ const MAX_ON_TIME_DELAY: Duration = Duration::from_secs(2);
 /// Logs an ordinary line about a run, at the level for its job.
 macro_rules! log_run {
     ($log:expr, $($event:tt)+) => {
-        let (lease, due) = (&*$log.lease, $log.due);
-        if logs_at_info(lease) {
-            log!(info, name = lease.name(), due = %due_text(lease, due), $($event)+);
+        if logs_at_info(&$log.lease) {
+            log!(info, name = $log.lease.name(), due = %due_text($log), $($event)+);
         } else {
-            log!(debug, name = lease.name(), due = %due_text(lease, due), $($event)+);
+            log!(debug, name = $log.lease.name(), due = %due_text($log), $($event)+);
         }
     };
 }
@@ -44,24 +43,27 @@ pub(crate) struct RunLog {
     pub(super) end: OnceLock<RunEnd>,
     /// Whether `repeat` was dropped while the body was running.
     pub(crate) lost_its_repeat: AtomicBool,
-    /// Makes a shutdown wait until the end is logged, because the process exits afterwards.
+    /// Whether the job has failed in this process, in the same catch-up window or period.
+    is_retry: bool,
+    /// From the start on, makes a shutdown wait until the end is logged, because the process exits afterwards.
     until_logged: Mutex<Option<InProgress>>,
 }
 
 impl RunLog {
-    pub(super) fn new(lease: Arc<LeaseInner>) -> Self {
-        Self {
+    pub(super) fn new(lease: Arc<LeaseInner>, is_retry: bool) -> Arc<Self> {
+        Arc::new(Self {
             due: due(&lease),
+            lease,
             end: OnceLock::new(),
             lost_its_repeat: AtomicBool::new(false),
-            until_logged: Mutex::new(Some(lease.context().lifecycle.unreported_runs.guard())),
-            lease,
-        }
+            is_retry,
+            until_logged: Mutex::default(),
+        })
     }
 
-    pub(super) fn started(&self, is_retry: bool) {
-        let reason = || reason(&self.lease, self.due, is_retry);
-        log_run!(self, reason = reason(), "job started");
+    pub(super) fn started(&self) {
+        *self.until_logged.locked() = Some(self.lease.context().lifecycle.unreported_runs.guard());
+        log_run!(self, reason = reason(self), "job started");
     }
 
     /// Takes over the line for the end. Keep the result until that line is written.
@@ -90,13 +92,13 @@ impl Drop for RunLog {
             BodyEnd::Panicked => "panicked",
             BodyEnd::Cancelled => "cancelled",
         };
-        let (due, took) = (due_text(lease, self.due), run_time(lease));
+        let (due, took) = (due_text(self), run_time(lease));
         match end.stopped_by.filter(|_| !lease.is_inner_job()) {
             Some(StoppedBy::Pause) => {
                 log!(warn, name, %due, ?took, "job stopped, because an operator has paused it");
             }
             // Only the caller has the job's own error.
-            Some(StoppedBy::Shutdown) => stopped_for_shutdown(lease, self.due, outcome),
+            Some(StoppedBy::Shutdown) => stopped_for_shutdown(self, outcome),
             None if *self.lost_its_repeat.get_mut() && body == BodyEnd::Cancelled => log!(
                 warn,
                 name,
@@ -111,9 +113,9 @@ impl Drop for RunLog {
     }
 }
 
-pub(super) fn stopped_for_shutdown(lease: &LeaseInner, due: Option<SystemTime>, error: &str) {
-    let (name, due) = (lease.name(), tracing::field::display(due_text(lease, due)));
-    if can_start_elsewhere(lease) {
+pub(super) fn stopped_for_shutdown(run: &RunLog, error: &str) {
+    let (name, due) = (run.lease.name(), tracing::field::display(due_text(run)));
+    if can_start_elsewhere(&run.lease) {
         log!(
             info,
             name,
@@ -165,12 +167,14 @@ fn due(lease: &LeaseInner) -> Option<SystemTime> {
     }
 }
 
-fn due_text(lease: &LeaseInner, due: Option<SystemTime>) -> String {
-    let tick = lease.plan.schedule().map_or(0, |it| it.job().tick);
+fn due_text(run: &RunLog) -> String {
+    let tick = run.lease.plan.schedule().map_or(0, |it| it.job().tick);
+    let due = run.due.filter(|_| run.lease.run.has_started());
     due.map_or_else(|| tick.to_string(), |due| Utc(due).to_string())
 }
 
-fn reason(lease: &LeaseInner, due: Option<SystemTime>, is_retry: bool) -> &'static str {
+fn reason(run: &RunLog) -> &'static str {
+    let (lease, due) = (&*run.lease, run.due);
     let on_time = match lease.plan.schedule() {
         Some(Schedule::Cron(window)) => MAX_ON_TIME_DELAY + longest_delay(window, lease.context()),
         _ => MAX_ON_TIME_DELAY,
@@ -179,7 +183,7 @@ fn reason(lease: &LeaseInner, due: Option<SystemTime>, is_retry: bool) -> &'stat
     if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
         return "takeover";
     }
-    if is_retry {
+    if run.is_retry {
         return "retry";
     }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.

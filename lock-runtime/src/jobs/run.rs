@@ -1,15 +1,13 @@
 //! Owns a job's run, from the start of its body to its end.
 
-use std::any::Any;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::log::RunLog;
 use super::recent_runs;
-use super::repeat::feedback::Reports;
 use super::run_end::RunEnd;
 use crate::context::InProgress;
 use crate::lease::inner_jobs::InnerJobs;
@@ -27,18 +25,29 @@ struct ActiveRun {
     until_stored: InProgress,
 }
 
+/// Returns the log for a run under `repeat`, whose call has just got its lock. [`start`] continues it.
+pub(super) fn prepare(lease: &Lease, is_retry: bool) -> Arc<RunLog> {
+    let log = RunLog::new(lease.shared(), is_retry);
+    *lease.inner().run.active.locked() = Some(Box::new(Arc::downgrade(&log)));
+    log
+}
+
+fn take<T: 'static>(lease: &LeaseInner) -> Option<Box<T>> {
+    lease.run.active.locked().take()?.downcast().ok()
+}
+
 /// Logs and stores the start of a run, just before the job's body executes.
 ///
 /// Under `repeat`, it waits up to `node_timeout` for a majority to store the start. Otherwise, a body that aborts at once would
 /// not count as a [crash](super::crashes).
 pub(crate) async fn start(lease: &Lease) {
     InnerJobs::count(true);
-    let log = Arc::new(RunLog::new(lease.shared()));
+    let of_repeat = take::<Weak<RunLog>>(lease.inner()).and_then(|log| log.upgrade());
+    let is_under_repeat = of_repeat.is_some();
+    let log = of_repeat.unwrap_or_else(|| RunLog::new(lease.shared(), false));
     let (lease, quorum) = (lease.inner(), &lease.inner().held.quorum);
     lease.run.began.get_or_init(|| quorum.context.now());
-    let is_retry = Reports::current().and_then(|reports| reports.add_log(&log));
-    let is_under_repeat = is_retry.is_some();
-    log.started(is_retry.unwrap_or(false));
+    log.started();
 
     let stored = recent_runs::start_of(lease, log.due, is_under_repeat);
     let start = stored.as_ref().filter(|it| !it.leaves_out_successes());
@@ -69,8 +78,7 @@ pub(crate) fn log_of(lease: &LeaseInner) -> Option<Arc<RunLog>> {
 /// Ends the lease's run, if it has one: classifies the end, stores it, and leaves it to the [`RunLog`]. Call this after the
 /// release, when nothing can change the outcome.
 pub(crate) fn end(lease: &LeaseInner) {
-    let active = lease.run.active.locked().take();
-    let Some(Ok(run)) = active.map(<Box<dyn Any + Send>>::downcast::<ActiveRun>) else {
+    let Some(run) = take::<ActiveRun>(lease) else {
         return;
     };
     let outcome = run.log.end.get_or_init(|| RunEnd::of(lease)).outcome;

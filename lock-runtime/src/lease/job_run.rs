@@ -19,6 +19,7 @@ pub(crate) struct JobRun {
     /// The outcome of a run whose body has stopped its work before the lease ended.
     pub(crate) given_outcome: OnceLock<RunOutcome>,
     /// Carries the `ActiveRun` of `jobs` to the function that releases the lock, which may be a nested one in another task.
+    /// That value refers to this lease, so the function must take it out.
     pub(crate) active: Mutex<Option<Box<dyn Any + Send>>>,
 }
 

@@ -17,9 +17,10 @@ use super::hold::Hold;
 use crate::error::LockError;
 use crate::jobs::crashes::CrashDelay;
 use crate::jobs::log::RunLog;
+use crate::jobs::run;
 use crate::jobs::run_end::RunEnd;
 use crate::key::LockKey;
-use crate::lease::{Lease, LeaseInner, current, job_run};
+use crate::lease::{Lease, current, job_run};
 use crate::manager::ManagerInner;
 use crate::node::{RunOutcome, StoredRecord, StoredValue};
 use crate::options::Plan;
@@ -72,12 +73,11 @@ pub(in crate::jobs) enum DelayedBy {
 }
 
 impl Outcome {
-    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>) -> Self {
+    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>, is_retry: bool) -> Self {
         match acquired {
             Ok(lease) => Self::Ran(AwaitedRun {
-                lease: lease.shared(),
+                log: run::prepare(lease, is_retry),
                 last: job_run::last_run(lease.inner()),
-                log: None,
                 end: OnceLock::new(),
             }),
             Err(NotAcquired::Done(StoredValue::Run(last))) => Self::Done(last.clone()),
@@ -91,11 +91,9 @@ impl Outcome {
 
 /// A call that has its lock.
 pub(in crate::jobs) struct AwaitedRun {
-    pub(super) lease: Arc<LeaseInner>,
+    pub(super) log: Arc<RunLog>,
     /// The last-run record of the previous run.
     pub(super) last: Option<StoredRecord>,
-    /// `None` if the body has not started.
-    pub(super) log: Option<Arc<RunLog>>,
     end: OnceLock<RunEnd>,
 }
 
@@ -103,10 +101,9 @@ impl AwaitedRun {
     /// Call this once the lease has ended. A call whose body never started has no end of its own, and `repeat` does not wait
     /// for a function that outlives its lock, so both are classified as they stand.
     pub(super) fn end(&self) -> RunEnd {
-        let given = self.log.as_ref().and_then(|log| log.end.get());
-        *self
-            .end
-            .get_or_init(|| given.copied().unwrap_or_else(|| RunEnd::of(&self.lease)))
+        let RunLog { end, lease, .. } = &*self.log;
+        let classify = || end.get().copied().unwrap_or_else(|| RunEnd::of(lease));
+        *self.end.get_or_init(classify)
     }
 
     pub(super) fn has_succeeded(&self) -> bool {
@@ -117,7 +114,7 @@ impl AwaitedRun {
 /// Marks the running jobs, because `repeat` is dropped during a call of its closure.
 fn mark_abandoned(reports: &Reports) {
     for report in reports.by_job.locked().values() {
-        if let Outcome::Ran(AwaitedRun { log: Some(log), .. }) = &report.outcome
+        if let Outcome::Ran(AwaitedRun { log, .. }) = &report.outcome
             && log.lease.ending.body().is_none()
         {
             log.lost_its_repeat.store(true, Ordering::Release);
@@ -129,7 +126,7 @@ impl JobReport {
     /// Whether the job got its lock, but its body could not start because of a transient error in opening its
     /// transaction, typically a database outage.
     pub(super) fn waits_for_database(&self) -> bool {
-        matches!(&self.outcome, Outcome::Ran(run) if run.lease.transactions.waits_for_database())
+        matches!(&self.outcome, Outcome::Ran(run) if run.log.lease.transactions.waits_for_database())
     }
 
     /// Whether the call was skipped because of the time, which says nothing about the state of the job.
@@ -269,20 +266,5 @@ impl Reports {
             drop(by_job);
             drop(replaced);
         }
-    }
-
-    /// Shares the log of a run that starts. Returns whether the run is a retry, or `None` if `repeat` does not wait for it.
-    pub(in crate::jobs) fn add_log(&self, log: &Arc<RunLog>) -> Option<bool> {
-        let plan = &log.lease.plan;
-        let mut by_job = self.by_job.locked();
-        let report = by_job.get_mut(&id(plan))?;
-        match &mut report.outcome {
-            Outcome::Ran(run) if Arc::ptr_eq(&run.lease, &log.lease) => {
-                run.log = Some(Arc::clone(log));
-            }
-            _ => return None,
-        }
-        let retry = self.hold(plan).retry;
-        Some(retry.is_some_and(|it| it.is_retry(plan.schedule(), report.at)))
     }
 }

@@ -1,5 +1,5 @@
 //! What keeps `repeat` from running a job that is due: the delay after a failed run, and the delay after crashes.
-//! `Call::acquire_unless_held` in `jobs/call.rs` applies both.
+//! `Call::acquire_unless_delayed` in `jobs/call.rs` decides whether one applies.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ impl RetryDelay {
         (self.forces_skip || now < until).then(|| until.saturating_duration_since(now))
     }
 
-    pub(super) fn is_retry(&self, schedule: Option<Schedule>, now: Instant) -> bool {
+    pub(crate) fn is_retry(&self, schedule: Option<Schedule>, now: Instant) -> bool {
         schedule == Some(self.schedule) && self.retries_until.is_some_and(|end| now < end)
     }
 }
