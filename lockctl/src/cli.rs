@@ -41,18 +41,39 @@ struct Cli {
     settings: Settings,
 }
 
+#[derive(clap::Args)]
+struct Limit {
+    /// Maximum number of keys to examine
+    #[arg(long, default_value_t = admin::DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    limit: u32,
+}
+
+#[derive(clap::Args)]
+struct All {
+    /// Instead of one key, take every job and leader that `list` shows
+    #[arg(long, conflicts_with_all = ["key", "json"])]
+    all: bool,
+    #[command(flatten)]
+    limit: Limit,
+}
+
+/// Makes the key optional beside `--all`.
+fn unless_all(key: clap::Arg) -> clap::Arg {
+    let key = key.required(false).required_unless_present("all");
+    key.default_value_if("all", "true", "")
+}
+
 #[derive(Subcommand)]
 enum Command {
     /// Run a command under a lock
     #[cfg(unix)]
     Run(Box<run::Options>),
-    /// List held locks, jobs with their last success and failures, and in-doubt keys under the prefix
+    /// List held locks, leaders, jobs with their last success and failures, and in-doubt keys under the prefix
     List {
         /// Only list keys that start with this string, after the prefix
         start: Option<String>,
-        /// Maximum number of keys to examine
-        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-        limit: u32,
+        #[command(flatten)]
+        limit: Limit,
         #[command(flatten)]
         format: Format,
     },
@@ -72,19 +93,35 @@ enum Command {
         permit: Option<u16>,
     },
     /// Stop a job, a leader or any other holder at its next renewal, and keep the lock busy
+    #[command(mut_arg("key", unless_all))]
     Pause {
         #[command(flatten)]
         target: admin::Target,
+        #[command(flatten)]
+        all: All,
         /// How long the pause lasts: at least the longest TTL, and at most 30d
         #[arg(long = "for", value_name = "TIME", value_parser = crate::settings::duration)]
         time: Duration,
-        /// Accept a key that is neither held, paused nor a known job
+        /// Accept an unknown key, or a semaphore whose other permits are in use
         #[arg(long)]
         force: bool,
     },
     /// End a pause. The lock is free within the longest TTL
-    #[command(mut_arg("yes", |yes| yes.hide(true)))]
-    Resume(admin::Target),
+    #[command(mut_arg("key", unless_all), mut_arg("yes", |yes| yes.help("Resume the keys of --all instead of only showing them")))]
+    Resume {
+        #[command(flatten)]
+        target: admin::Target,
+        #[command(flatten)]
+        all: All,
+        /// With --all, leave this key paused. Can be repeated
+        #[arg(
+            long,
+            value_name = "KEY",
+            conflicts_with = "key",
+            allow_hyphen_values = true
+        )]
+        except: Vec<String>,
+    },
     /// Clear a job's last-run record, so that the next call runs it again
     Rerun {
         #[command(flatten)]
@@ -92,8 +129,8 @@ enum Command {
         /// Ask a service replica to run a failed or missed cron job within a minute, without clearing anything
         #[arg(long)]
         now: bool,
-        /// Accept a key that is neither held, paused nor a known job
-        #[arg(long, requires = "now")]
+        /// Repeat work that has committed in the database. With --now, accept a key that no `repeat` is known to run with cron
+        #[arg(long)]
         force: bool,
     },
     /// Clear a `remember` result or an in-doubt marker, so that the next call runs again, even if it is a payment
@@ -120,7 +157,7 @@ fn execute() -> Result<(), Exit> {
         Command::Inspect { key, .. } => Some(&**key),
         Command::Release { target, .. }
         | Command::Pause { target, .. }
-        | Command::Resume(target)
+        | Command::Resume { target, .. }
         | Command::Rerun { target, .. }
         | Command::ClearResult(target) => Some(&*target.key),
         _ => None,
@@ -147,7 +184,7 @@ fn execute() -> Result<(), Exit> {
         } => block_on(admin::list(
             &settings,
             &start.unwrap_or_default(),
-            limit as usize,
+            limit.limit as usize,
             format,
         )),
         Command::Inspect { key, format } => block_on(admin::inspect(&settings, &key, format)),
@@ -155,17 +192,36 @@ fn execute() -> Result<(), Exit> {
             block_on(admin::release(&settings, &target, permit.map(usize::from)))
         }
         Command::Pause {
+            target, all, time, ..
+        } if all.all => block_on(admin::pause_all(
+            &settings,
+            time,
+            all.limit.limit,
+            target.yes,
+        )),
+        Command::Pause {
             target,
             time,
             force,
+            ..
         } => block_on(admin::pause(&settings, &target, time, force)),
-        Command::Resume(target) => block_on(admin::resume(&settings, &target)),
+        Command::Resume {
+            target,
+            all,
+            except,
+        } if all.all => block_on(admin::resume_all(
+            &settings,
+            &except,
+            all.limit.limit,
+            target.yes,
+        )),
+        Command::Resume { target, .. } => block_on(admin::resume(&settings, &target)),
         Command::Rerun {
             target,
             now: true,
             force,
         } => block_on(admin::run_now(&settings, &target, force)),
-        Command::Rerun { target, .. } => block_on(admin::rerun(&settings, &target)),
+        Command::Rerun { target, force, .. } => block_on(admin::rerun(&settings, &target, force)),
         Command::ClearResult(target) => block_on(admin::clear_result(&settings, &target)),
         Command::Check(format) => block_on(admin::check(&settings, format)),
         Command::Completions { shell } => {

@@ -25,11 +25,24 @@ pub(crate) fn warn_of_escapes(key: &str) {
     let form = if meant.contains('\0') {
         "a command line cannot have its NUL character, so use `LockManager::inspect`".to_owned()
     } else {
-        format!("write it in Bash as $'{}'", meant.as_bytes().escape_ascii())
+        format!("write it in Bash as {}", with_escapes(&meant))
     };
     warn(&format!(
         "the backslashes in this key were taken literally; if you copied it with escapes from a list or a log, {form}"
     ));
+}
+
+/// Quotes a key for a shell, on one line. One with invisible characters needs a shell with `$'…'`, such as Bash.
+pub(crate) fn quoted(key: &str) -> String {
+    if Escaped(key).to_string() == key {
+        format!("'{}'", key.replace('\'', r"'\''"))
+    } else {
+        with_escapes(key)
+    }
+}
+
+fn with_escapes(key: &str) -> String {
+    format!("$'{}'", key.as_bytes().escape_ascii())
 }
 
 /// Reverses [`Escaped`]. Returns `None` if a backslash begins none of its escapes.

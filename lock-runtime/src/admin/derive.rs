@@ -1,9 +1,10 @@
 //! Derives an [`Inspection`] from a [`Reading`]. These functions are pure.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use super::reading::Reading;
-use super::{Doubt, Inspection, LockStatus, ReceiptKind, StoredResult};
+use super::{Announcement, Doubt, Inspection, LockStatus, ReceiptKind, StoredResult};
 use crate::database::receipt::{Done, Receipt, Stored};
 use crate::error::LastRun;
 use crate::key::LockKey;
@@ -12,10 +13,14 @@ use crate::node::{
 };
 use crate::quorum::rules::votes::majority;
 use crate::schedule::{Crashes, overdue};
-use crate::util::wall_clock::span;
+use crate::util::wall_clock::{after, span};
+
+/// After how long without an announcement or a run a job or a leader counts as removed.
+const ABSENT_AFTER: Duration = Duration::from_mins(15);
 
 impl Reading {
-    pub(super) fn derive(self, key: LockKey, now: SystemTime) -> Inspection {
+    /// `ages` is false for in-memory nodes, on which announcements are not repeated.
+    pub(super) fn derive(self, key: LockKey, now: SystemTime, ages: bool) -> Inspection {
         let runs = self.runs(now);
         let delay = self.delay(&runs, now);
         let on_nodes = self.last_run().map(|last| LastRun {
@@ -25,7 +30,14 @@ impl Reading {
         let receipt = self.receipt_kind();
         let has_record = self.states.iter().any(|state| state.record.is_some());
         let has_runs = !runs.is_empty() || self.headers().next().is_some();
-        let keeps_latest = self.headers().any(|it| matches!(it, Header::After(_)));
+        let keeps_latest = self
+            .lists
+            .iter()
+            .any(|it| matches!(it.header, Some(Header::After(_))));
+        let last_run = self.missed_success().or(on_nodes);
+        let announced_due = self
+            .first_overdue()
+            .and_then(|it| it.checked_sub(overdue::CRON_MARGIN));
         Inspection {
             key,
             is_job: has_record || has_runs || receipt == Some(ReceiptKind::JobRun),
@@ -33,7 +45,11 @@ impl Reading {
             is_overdue: self.is_overdue(now),
             runs_since_success: self.runs_since_success(&runs, now),
             max_runs: if keeps_latest { 1 } else { MAX_RUNS },
-            last_run: self.missed_success().or(on_nodes),
+            announcement: self.announcement(&runs, ages.then_some(now)),
+            next_due: last_run
+                .as_ref()
+                .and_then(|it| announced_due.max(Some(it.next_due?))),
+            last_run,
             runs,
             delay,
             result: self.result(),
@@ -126,12 +142,40 @@ impl Reading {
     }
 
     /// When the job is overdue without a success under its current schedule. `None` unless `repeat` has scheduled it.
+    ///
+    /// A node that has lost its data can learn of the same schedule again with a later time, so the earliest one counts.
     fn first_overdue(&self) -> Option<SystemTime> {
-        let times = self.headers().filter_map(|header| match header {
-            Header::Scheduled { overdue, .. } => Some(*overdue),
-            Header::After(_) => None,
+        let mut times = BTreeMap::new();
+        for header in self.headers() {
+            if let Header::Scheduled { schedule, overdue } = header {
+                let time = times.entry(schedule).or_insert(*overdue);
+                *time = (*time).min(*overdue);
+            }
+        }
+        times.into_values().max()
+    }
+
+    /// The newest announcement, unless version 0.7 has since scheduled the job differently. It ages only with a `now`.
+    fn announcement(&self, runs: &[Run], now: Option<SystemTime>) -> Option<Announcement> {
+        let current = self.lists.iter().filter_map(|list| {
+            let scheduled = match list.header {
+                Some(Header::Scheduled { schedule, .. }) => Some(schedule),
+                _ => None,
+            };
+            list.announced.as_ref().filter(|it| it.job == scheduled)
         });
-        times.max()
+        let newest = current.max_by_key(|it| it.made)?;
+        let ends = runs
+            .iter()
+            .map(|run| after(run.started, run.duration.unwrap_or_default()));
+        let seen = ends.fold(newest.made, SystemTime::max);
+        let is_held = matches!(LockStatus::of(&self.nodes), LockStatus::Held { .. });
+        let is_absent = !is_held && now.is_some_and(|now| span(seen, now) > ABSENT_AFTER);
+        Some(Announcement {
+            name: newest.name.clone(),
+            schedule: newest.job.map(|_| newest.schedule.clone()),
+            absent_since: is_absent.then_some(seen),
+        })
     }
 
     fn is_overdue(&self, now: SystemTime) -> bool {

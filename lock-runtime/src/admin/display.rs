@@ -1,10 +1,11 @@
 //! The text of an [`Inspection`] and a [`Listing`].
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::{
-    Doubt, Inspection, Listing, LockStatus, NodeInspection, Permit, ReceiptKind, StoredResult,
+    Announcement, Doubt, Inspection, Listing, LockStatus, NodeInspection, Permit, ReceiptKind,
+    StoredResult,
 };
 use crate::node::{Holder, MAX_RUNS, Run, RunOutcome};
 use crate::quorum::rules::votes::majority;
@@ -35,11 +36,11 @@ impl fmt::Display for Inspection {
         if let Some(pause) = self.partial_pause() {
             writeln!(f, "{pause}")?;
         }
-        if let Some(schedule) = self.schedule_text() {
-            writeln!(f, "{schedule}")?;
+        for line in self.name_text().into_iter().chain(self.state_texts()) {
+            writeln!(f, "{line}")?;
         }
         if let Some(last_run) = &self.last_run {
-            let next = last_run.next_due_text();
+            let next = self.next_due_text();
             writeln!(f, "last run: {last_run}, by {}{next}", last_run.owner)?;
         }
         if let Some(delay) = self.delay_text() {
@@ -120,7 +121,7 @@ fn last_run(lock: &Inspection) -> String {
         (Some(run), _) => Some(format!(
             "{run}, by {}{}",
             owner_name(&run.owner),
-            run.next_due_text()
+            lock.next_due_text()
         )),
         _ if lock.is_unreadable() => Some("unreadable".to_owned()),
         _ if !recent.is_empty() => Some("no success recorded".to_owned()),
@@ -129,13 +130,9 @@ fn last_run(lock: &Inspection) -> String {
     let requested = lock
         .run_requested
         .map(|age| format!("run requested {} ago", HumanDuration(age)));
-    let schedule = lock.schedule_text().map(str::to_owned);
-    let parts = schedule
-        .into_iter()
-        .chain(last)
-        .chain(recent)
-        .chain(requested);
-    let parts: Vec<_> = parts.chain(lock.partial_pause()).collect();
+    let mut parts = lock.state_texts();
+    parts.extend(last.into_iter().chain(recent).chain(requested));
+    parts.extend(lock.partial_pause().into_iter().chain(lock.name_text()));
     if parts.is_empty() {
         none()
     } else {
@@ -144,13 +141,37 @@ fn last_run(lock: &Inspection) -> String {
 }
 
 impl Inspection {
-    fn schedule_text(&self) -> Option<&'static str> {
+    fn name_text(&self) -> Option<String> {
+        let Announcement { name, schedule, .. } = self.announcement.as_ref()?;
+        Some(match schedule {
+            Some(schedule) => format!("job `{name}`, {schedule}"),
+            None => format!("leader `{name}`"),
+        })
+    }
+
+    /// Says what is missing of a job or a leader.
+    fn state_texts(&self) -> Vec<String> {
         let has_run = self.last_run.is_some() || !self.runs.is_empty();
-        match (self.is_overdue, self.is_scheduled && !has_run) {
+        let state = match (self.is_overdue, self.is_scheduled && !has_run) {
             (true, true) => Some("overdue, and not yet run"),
             (true, false) => Some("overdue"),
             (false, true) => Some("scheduled, but not yet run"),
+            _ if self.is_leader() && self.status() == LockStatus::Free => Some("nobody leads"),
             (false, false) => None,
+        };
+        let absent_since = self.announcement.as_ref().and_then(|it| it.absent_since);
+        let absent = absent_since.map(|it| format!("no replica has had it since {}", Utc(it)));
+        state.map(str::to_owned).into_iter().chain(absent).collect()
+    }
+
+    /// A due time in the past is not called a failure, because the job may be running or removed.
+    fn next_due_text(&self) -> String {
+        match self.next_due {
+            Some(next) if next <= SystemTime::now() => {
+                format!("; no success recorded for {}", Utc(next))
+            }
+            Some(next) => format!("; next due {}", Utc(next)),
+            None => String::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The result of inspecting a lock.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::{LockStatus, Run};
 use crate::error::LastRun;
@@ -23,9 +23,11 @@ pub struct Inspection {
     pub is_job: bool,
     /// Whether [`repeat`](crate::LockManager::repeat) has scheduled the job.
     pub is_scheduled: bool,
-    /// Whether a scheduled job is not running, although it has not succeeded for two periods, or for a due time of `cron`
-    /// that is over a minute ago.
+    /// Whether a scheduled job is not running, although it has not succeeded for a due time of `cron` that is over a minute ago,
+    /// or within the period of [`every`](crate::LockRequest::every) and its margin.
     pub is_overdue: bool,
+    /// What the service replicas have last said about a job of `repeat`, or a leader with [`restart`](crate::Lead::restart).
+    pub announcement: Option<Announcement>,
     /// A job's last ten runs, the newest first. An inner job has only its latest run that failed or was stopped, until its
     /// next success, and so does a job with a placeholder in its key that is called outside `repeat`.
     pub runs: Vec<Run>,
@@ -50,6 +52,20 @@ pub struct Inspection {
     pub(super) runs_since_success: usize,
     /// How many runs the job keeps: ten, or only its latest.
     pub(super) max_runs: usize,
+    /// The due time after the last success, by the current schedule if that is later.
+    pub(super) next_due: Option<SystemTime>,
+}
+
+/// A job or a leader, as each service replica that has it announces it every five minutes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Announcement {
+    /// The name in logs and metrics. Invisible characters are escaped, and a long name is cut.
+    pub name: String,
+    /// A job's schedule, such as `cron 0 3 * * * in UTC` or `every 5m`. `None` for a leader.
+    pub schedule: Option<String>,
+    /// The time of the last announcement or run, if that is over 15 minutes ago, so that no replica seems to have it any more.
+    pub absent_since: Option<SystemTime>,
 }
 
 /// The kind of idempotency record that the `lock_claims_v1` table holds for a key.
@@ -148,6 +164,19 @@ impl Inspection {
         holders.filter(|holder| holder.owner.is_pause()).count()
     }
 
+    /// Whether the key belongs to an announced leader.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.announcement.iter().any(|it| it.schedule.is_none())
+    }
+
+    /// Whether the job is known to be called outside `repeat`, as an inner job is. `lockctl` calls this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_outside_repeat(&self) -> bool {
+        self.max_runs == 1 && !self.is_scheduled
+    }
+
     pub(super) fn is_unreadable(&self) -> bool {
         self.nodes.iter().any(|node| node.is_unreadable)
     }
@@ -157,25 +186,23 @@ impl Inspection {
     #[must_use]
     pub fn is_known(&self) -> bool {
         let has_holder = self.nodes.iter().any(|node| node.holder.is_some());
-        self.is_job || !self.permits.is_empty() || has_holder || self.is_unreadable()
+        let has_work = self.is_job || self.is_leader();
+        has_work || !self.permits.is_empty() || has_holder || self.is_unreadable()
     }
 
-    /// Whether a call has left anything under the key. `lockctl` calls this.
+    /// Whether anything is stored under the key, or that is unknown. `lockctl` calls this.
     #[doc(hidden)]
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.is_taken() || self.is_job || !self.permits.is_empty() || self.result.is_some()
+        let has_fence = self.nodes.iter().any(|node| node.fence.is_some());
+        self.has_own_row() || self.is_known() || self.result.is_some() || has_fence
     }
 
     /// Whether the lock itself needs a row in a listing, regardless of its other permits.
     pub(super) fn has_own_row(&self) -> bool {
         let has_job = self.last_run.is_some() || self.is_scheduled || !self.runs.is_empty();
         let has_request = self.paused_nodes() > 0 || self.run_requested.is_some();
-        self.is_taken() || has_job || has_request || self.is_unreadable()
-    }
-
-    /// Whether a lock or an in-doubt marker may keep a call from running.
-    fn is_taken(&self) -> bool {
-        self.status() != LockStatus::Free || self.doubt.is_some()
+        let is_taken = self.status() != LockStatus::Free || self.doubt.is_some();
+        is_taken || has_job || has_request || self.is_leader() || self.is_unreadable()
     }
 }

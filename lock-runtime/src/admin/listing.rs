@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 32;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The keys with a lock or permit that is not known to be free, a pause, a schedule, a recent or last run, a pending run request,
+    /// The keys with a lock or permit that is not known to be free, a pause, a schedule, a leader, a recent or last run, a pending run request,
     /// an in-doubt marker or an unreadable record, in sorted order.
     pub locks: Vec<Inspection>,
     /// Whether more keys matched than the limit allowed.
@@ -141,7 +141,7 @@ async fn search(quorum: &Quorum, scan: &Arc<Scan>, receipts: &Receipts) -> Listi
                 )
                 .await;
             }
-            let lock = reading.derive(key.clone(), now);
+            let lock = reading.derive(key.clone(), now, !quorum.context.is_in_memory);
             if lock.has_own_row() || !lock.permits.is_empty() || lock.permits_error.is_some() {
                 locks.push(lock);
             }

@@ -29,11 +29,13 @@ use crate::telemetry::{log, report};
 pub use check::{DownCause, Finding, FindingKind, Report, ServerReport, ServerState, Severity};
 pub use database::{Cleared, WithDatabase};
 pub use force_release::{ForceRelease, NodeRelease};
-pub use inspection::{Doubt, Inspection, NodeInspection, Permit, ReceiptKind, StoredResult};
+pub use inspection::{
+    Announcement, Doubt, Inspection, NodeInspection, Permit, ReceiptKind, StoredResult,
+};
 pub use listing::Listing;
 pub(crate) use listing::list;
 pub use pause::Pause;
-pub(crate) use pause::{pause, resume};
+pub(crate) use pause::{pause, pause_known, resume};
 pub use status::LockStatus;
 
 pub use crate::node::{Run, RunOutcome};
@@ -84,7 +86,7 @@ pub(crate) async fn inspect(
         ..Reading::of(by_node(quorum, None))
     });
     reading.receipt = receipt;
-    Ok(reading.derive(key, now))
+    Ok(reading.derive(key, now, !quorum.context.is_in_memory))
 }
 
 /// Warns of a key that may be mistyped, before a pause or a request for a run that would then have no effect.

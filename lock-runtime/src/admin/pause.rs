@@ -30,11 +30,22 @@ pub(crate) async fn pause(
     key: LockKey,
     time: Duration,
 ) -> Result<Pause, LockError> {
+    if time <= MAX_PAUSE {
+        warn_if_unknown(&inspect(quorum, key.clone(), NO_PERMITS, None).await?);
+    }
+    pause_known(quorum, key, time).await
+}
+
+/// Pauses a key without inspecting it first.
+pub(crate) async fn pause_known(
+    quorum: &Arc<Quorum>,
+    key: LockKey,
+    time: Duration,
+) -> Result<Pause, LockError> {
     if time > MAX_PAUSE {
         let reason = "a pause lasts at most 30 days; use a shorter one, and repeat it";
         return Err(LockError::invalid_call(&key, reason));
     }
-    warn_if_unknown(&inspect(quorum, key.clone(), NO_PERMITS, None).await?);
     let pause = change(quorum, &key, PauseChange::Set, time).await?;
     log!(debug, key = key.as_str(), "paused this key");
     log!(warn, time = ?pause.remaining.unwrap_or(time), "lock paused");

@@ -31,18 +31,6 @@ impl LastRun {
             self.due_in.is_none() && (946_684_800_000..4_102_444_800_000).contains(&self.tick);
         is_time.then(|| UNIX_EPOCH + Duration::from_millis(self.tick))
     }
-
-    /// Describes the next due time for operators. A due time in the past is not called a failure, because the job may
-    /// be running, rescheduled or removed.
-    pub(crate) fn next_due_text(&self) -> String {
-        match self.next_due {
-            Some(next) if next <= SystemTime::now() => {
-                format!("; no success recorded for {}", Utc(next))
-            }
-            Some(next) => format!("; next due {}", Utc(next)),
-            None => String::new(),
-        }
-    }
 }
 
 impl fmt::Display for LastRun {

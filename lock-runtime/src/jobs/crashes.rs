@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::error::LastRun;
 use crate::lease::{LeaseInner, job_run};
 use crate::manager::ManagerInner;
+use crate::node::Run;
 use crate::schedule::Crashes;
 use crate::telemetry::log_or_print;
 use crate::token::LockOwner;
@@ -20,28 +21,29 @@ pub(crate) struct CrashDelay {
     pub(super) success: Option<LastRun>,
 }
 
-/// Returns the delay if the job must not run yet. The caller holds its lock, so a run without an end is not running.
-///
-/// `known` is the last delay of this `repeat`.
-pub(super) async fn delay(
+/// Reads the job's latest runs that did not finish. The caller holds its lock, so a run without an end is not running.
+pub(super) async fn read(lease: &LeaseInner) -> Vec<Run> {
+    if !lease.held.was_granted() {
+        return Vec::new();
+    }
+    let runs = lease.held.quorum.runs_of_majority(lease.key()).await;
+    let success = job_run::last_run(lease).as_ref().map(LastRun::from);
+    let now = lease.context().wall_clock.now();
+    Crashes::in_a_row(&runs.unwrap_or_default(), success.as_ref(), now).to_vec()
+}
+
+/// Returns the delay if the job must not run yet after these `unfinished` runs. `known` is the last delay of this `repeat`.
+pub(super) fn delay(
     manager: &ManagerInner,
     lease: &LeaseInner,
+    unfinished: &[Run],
     known: Option<CrashDelay>,
 ) -> Option<CrashDelay> {
-    if !lease.held.was_granted() {
-        return None;
-    }
     let context = &manager.context;
-    let runs = manager.quorum.runs_of_majority(lease.key()).await?;
-    let success = job_run::last_run(lease).as_ref().map(LastRun::from);
     let request = manager.reruns.of(lease.key());
     let request = request.filter(|_| lease.plan.timetable().is_some());
-    let crashes = Crashes::find(
-        &runs,
-        success.as_ref(),
-        request.map(|it| it.requested_at),
-        context.wall_clock.now(),
-    )?;
+    let requested_at = request.map(|it| it.requested_at);
+    let crashes = Crashes::find(unfinished, None, requested_at, context.wall_clock.now())?;
 
     let now = context.now();
     // Reuse a known delay. Recomputing it would extend it if the crashed process's clock was ahead.
@@ -60,7 +62,7 @@ pub(super) async fn delay(
     Some(CrashDelay {
         after: crashes.latest.owner.clone(),
         until: now.checked_add(crashes.left)?,
-        success,
+        success: job_run::last_run(lease).as_ref().map(LastRun::from),
     })
 }
 

@@ -35,6 +35,16 @@ macro_rules! log_run {
     };
 }
 
+/// What `repeat` knows about a run before it starts.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Start {
+    /// Whether the job has failed in this process, in the same catch-up window or period.
+    pub(super) is_retry: bool,
+    pub(super) is_requested: bool,
+    /// Whether one more crash would delay the job.
+    pub(super) follows_crashes: bool,
+}
+
 /// The log lines of one run. If neither a success nor `repeat` has logged its end, dropping this value does.
 pub(crate) struct RunLog {
     pub(super) lease: Arc<LeaseInner>,
@@ -43,20 +53,19 @@ pub(crate) struct RunLog {
     pub(super) end: OnceLock<RunEnd>,
     /// Whether `repeat` was dropped while the body was running.
     pub(crate) lost_its_repeat: AtomicBool,
-    /// Whether the job has failed in this process, in the same catch-up window or period.
-    is_retry: bool,
+    pub(super) start: Start,
     /// From the start on, makes a shutdown wait until the end is logged, because the process exits afterwards.
     until_logged: Mutex<Option<InProgress>>,
 }
 
 impl RunLog {
-    pub(super) fn new(lease: Arc<LeaseInner>, is_retry: bool) -> Arc<Self> {
+    pub(super) fn new(lease: Arc<LeaseInner>, start: Start) -> Arc<Self> {
         Arc::new(Self {
             due: due(&lease),
             lease,
             end: OnceLock::new(),
             lost_its_repeat: AtomicBool::new(false),
-            is_retry,
+            start,
             until_logged: Mutex::default(),
         })
     }
@@ -183,8 +192,11 @@ fn reason(run: &RunLog) -> &'static str {
     if is_late && lease.run.is_takeover.load(Ordering::Acquire) {
         return "takeover";
     }
-    if run.is_retry {
+    if run.start.is_retry {
         return "retry";
+    }
+    if is_late && run.start.is_requested {
+        return "requested";
     }
     // With `redis = optional`, a missing last-run record proves nothing unless the nodes granted the lock.
     match (

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::log::RunLog;
+use super::log::{RunLog, Start};
 use super::recent_runs;
 use super::run_end::RunEnd;
 use crate::context::InProgress;
@@ -26,8 +26,8 @@ struct ActiveRun {
 }
 
 /// Returns the log for a run under `repeat`, whose call has just got its lock. [`start`] continues it.
-pub(super) fn prepare(lease: &Lease, is_retry: bool) -> Arc<RunLog> {
-    let log = RunLog::new(lease.shared(), is_retry);
+pub(super) fn prepare(lease: &Lease, start: Start) -> Arc<RunLog> {
+    let log = RunLog::new(lease.shared(), start);
     *lease.inner().run.active.locked() = Some(Box::new(Arc::downgrade(&log)));
     log
 }
@@ -44,13 +44,18 @@ pub(crate) async fn start(lease: &Lease) {
     InnerJobs::count(true);
     let of_repeat = take::<Weak<RunLog>>(lease.inner()).and_then(|log| log.upgrade());
     let is_under_repeat = of_repeat.is_some();
-    let log = of_repeat.unwrap_or_else(|| RunLog::new(lease.shared(), false));
+    let log = of_repeat.unwrap_or_else(|| RunLog::new(lease.shared(), Start::default()));
     let (lease, quorum) = (lease.inner(), &lease.inner().held.quorum);
     lease.run.began.get_or_init(|| quorum.context.now());
     log.started();
 
     let stored = recent_runs::start_of(lease, log.due, is_under_repeat);
-    let start = stored.as_ref().filter(|it| !it.leaves_out_successes());
+    // After crashes, an inner job stores its start too, so that `list` shows which one crashes.
+    let mut enclosing = lease.jobs().skip(1).filter_map(log_of);
+    let is_suspect = enclosing.any(|outer| outer.start.follows_crashes);
+    let start = stored
+        .as_ref()
+        .filter(|it| is_suspect || !it.leaves_out_successes());
     let written = start.map(|start| {
         let (until_written, written) = oneshot::channel::<()>();
         quorum.update_runs(lease.key(), start, until_written);
@@ -62,7 +67,8 @@ pub(crate) async fn start(lease: &Lease) {
         until_stored: quorum.context.lifecycle.unreported_runs.guard(),
     }));
 
-    if let Some(written) = written.filter(|_| is_under_repeat && lease.held.was_granted()) {
+    let counts_crash = (is_under_repeat || is_suspect) && lease.held.was_granted();
+    if let Some(written) = written.filter(|_| counts_crash) {
         let wait = pin!(async { timeout(quorum.node_timeout, written).await });
         quorum.context.runtime.run(wait).await;
     }

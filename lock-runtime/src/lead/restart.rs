@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::{Lead, Term};
 use crate::error::{LockError, panic_text, without_keys};
 use crate::jobs::AsyncMethod;
+use crate::jobs::announce::Announcer;
 use crate::telemetry::log_or_print;
 use crate::util::time::now;
 
@@ -28,6 +29,8 @@ impl Lead {
     ///
     /// The replica logs the error, releases the lock, and waits so that another one can take over. Then it stands by again.
     /// That wait starts at 500 ms, doubles with each failure up to five seconds, and resets after a minute without one.
+    ///
+    /// After a minute, such a leader is also announced, so that [`list`](crate::LockManager::list) shows it even if no replica leads.
     pub fn restart(self) -> RestartingLead {
         RestartingLead(self)
     }
@@ -65,6 +68,8 @@ impl RestartingLead {
         F: FnMut(Term) -> Fut,
         Fut: Future<Output: Restartable<Value = T>>,
     {
+        let (quorum, options) = (&self.0.locks.inner.quorum, &self.0.request.options);
+        let _announcer = Announcer::of_leader(quorum, options.first_key(), options.name);
         let mut backoff = INITIAL_BACKOFF;
         loop {
             let began = now();

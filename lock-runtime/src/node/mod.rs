@@ -40,6 +40,7 @@ pub(crate) use redis::keys::{
 pub(crate) use reply::{Receive, Relay, ReplyTo};
 pub(crate) use request::{Action, Answer, Fence, NodeCommand, Ownership, Remaining, Scan};
 pub(crate) use scanned::Scanned;
+pub(crate) use stored::announcement::Announced;
 pub(crate) use stored::record::{
     EARLY_DIVISOR, Job, MAX_AHEAD, Order, Record, RecordValidity, StoredRecord, TOKEN_LIMIT, latest,
 };

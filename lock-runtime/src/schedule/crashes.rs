@@ -8,7 +8,7 @@ use crate::util::hash::stable_hash;
 use crate::util::wall_clock::span;
 
 /// How many crashes in a row are taken over at once.
-const FREE_CRASHES: usize = 2;
+pub(crate) const FREE_CRASHES: usize = 2;
 
 /// The shortest time from the start of each further crashed run until the next run. The last one repeats.
 const DELAYS: [Duration; 3] = [
@@ -26,6 +26,18 @@ pub(crate) struct Crashes<'a> {
 }
 
 impl<'a> Crashes<'a> {
+    /// Returns the latest runs since the last success, for as long as they did not finish.
+    pub(crate) fn in_a_row(
+        runs: &'a [Run],
+        success: Option<&LastRun>,
+        now: SystemTime,
+    ) -> &'a [Run] {
+        let is_unfinished =
+            |run: &&Run| matches!(run.outcome, RunOutcome::Running | RunOutcome::DidNotFinish);
+        let since = Run::since_success(runs, success, now);
+        &since[..since.iter().take_while(is_unfinished).count()]
+    }
+
     /// Returns `None` if the job may run now. `runs` has the newest first, and none of them may still be running. A request
     /// for a run at `requested_at` lifts the delay until the next run starts.
     pub(crate) fn find(
@@ -34,10 +46,8 @@ impl<'a> Crashes<'a> {
         requested_at: Option<SystemTime>,
         now: SystemTime,
     ) -> Option<Self> {
-        let is_unfinished =
-            |run: &&Run| matches!(run.outcome, RunOutcome::Running | RunOutcome::DidNotFinish);
-        let since = Run::since_success(runs, success, now);
-        let count = since.iter().take_while(is_unfinished).count();
+        let since = Self::in_a_row(runs, success, now);
+        let count = since.len();
         let step = count.checked_sub(FREE_CRASHES + 1)?.min(DELAYS.len() - 1);
 
         let latest = since.first()?;

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::node::{EARLY_DIVISOR, Job, LockOwner, Order, Record, RecordValidity, StoredRecord};
 use crate::util::wall_clock::span;
 
-pub(crate) use crashes::Crashes;
+pub(crate) use crashes::{Crashes, FREE_CRASHES};
 pub use tick::Tick;
 pub(crate) use tick::{LONG_TICK_RETENTION, TICK_RETENTION};
 #[cfg(feature = "cron")]

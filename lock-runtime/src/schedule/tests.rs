@@ -166,20 +166,20 @@ fn the_alert_waits_for_the_window_or_a_margin() {
 }
 
 #[test]
-fn a_job_is_listed_as_overdue_a_minute_after_its_due_time_or_after_two_periods() {
+fn a_job_is_listed_as_overdue_a_minute_after_its_due_time_or_when_its_alert_fires() {
     let cron = Schedule::Cron(hourly(10 * MINUTE).at(at(60)).unwrap());
     assert_eq!(overdue::first_listed(cron, at(65)), Some(at(61)));
     assert_eq!(overdue::first_listed(cron, at(75)), Some(at(121)));
     assert_eq!(
         overdue::first_listed(Schedule::Every(DAY), at(0)),
-        Some(at(2880))
+        Some(at(60))
     );
 
     let of_cron =
         |now| overdue::is_outdated(&success(1, DAY, Some(at(60))), Duration::ZERO, at(now));
     assert_eq!([of_cron(61), of_cron(62)], [false, true]);
     let of_every = |hours| overdue::is_outdated(&success(1, hours * HOUR, None), DAY, at(0));
-    assert_eq!([of_every(48), of_every(49)], [false, true]);
+    assert_eq!([of_every(30), of_every(31)], [false, true]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::error::LastRun;
 use crate::util::wall_clock::{after, span};
 
 /// Computes a job's due times, which fall on whole seconds. It is a trait so that only the implementing module needs
@@ -48,6 +49,12 @@ impl Timetable {
         self.at(now)
             .filter(|window| window.is_open(now))
             .or_else(|| self.after(now))
+    }
+
+    /// Whether a run was made with these due times, as far as its record shows.
+    pub(crate) fn has_made(&self, run: &LastRun) -> bool {
+        let window = run.due().and_then(|due| self.at(due));
+        window.is_some_and(|it| (Some(it.due), Some(it.next)) == (run.due(), run.next_due))
     }
 
     fn window(&self, due: SystemTime) -> Option<CatchUpWindow> {

@@ -71,7 +71,7 @@ impl Change {
         } else {
             Err(nothing_done(&format!(
                 "{key} is neither held, paused nor a known job, so check the key and the prefix; patterns are not expanded. \
-                 Add --force for a free lock, a leader between terms, a new CronJob, or a Redis that has lost its data"
+                 Add --force for a free lock, a leader without `restart()` between its terms, a new CronJob, or a Redis that has lost its data"
             )))
         }
     }

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use lock_runtime::__private::{Purpose, is_in_memory};
-use lock_runtime::admin::LockStatus;
+use lock_runtime::admin::{LockStatus, ReceiptKind, RunOutcome};
 
 use super::change::{Change, nothing_done, too_few_nodes};
 use super::{NO_DATABASE, Target, Tools};
 use crate::exit::{Exit, warn};
 use crate::settings::Settings;
 
-pub(crate) async fn rerun(settings: &Settings, target: &Target) -> Result<(), Exit> {
+pub(crate) async fn rerun(settings: &Settings, target: &Target, force: bool) -> Result<(), Exit> {
     let mut change = begin(settings, target).await?;
-    let result = clear_last_run(&mut change).await;
+    let result = clear_last_run(&mut change, force).await;
     end(change, result)
 }
 
@@ -36,11 +36,20 @@ fn end(mut change: Change, result: Result<(), Exit>) -> Result<(), Exit> {
     result
 }
 
-async fn clear_last_run(change: &mut Change) -> Result<(), Exit> {
+async fn clear_last_run(change: &mut Change, force: bool) -> Result<(), Exit> {
+    if !force {
+        keep_commit(change)?;
+    }
     change.confirm(&format!("let the job {} run again", change.key))?;
     require(change, change.lock.last_run.is_some(), "last run")?;
 
-    let only_in_database = change.tools.clear_last_run(&change.lock.key).await?;
+    let only_in_database = if force || change.lock.receipt.is_some() {
+        change.tools.clear_last_run(&change.lock.key).await?
+    } else {
+        // A run that commits just now must keep its record.
+        change.tools.locks.clear_last_run(&change.lock.key).await?;
+        false
+    };
     report_cleared(change, only_in_database).await;
     if is_in_memory(&change.tools.locks) {
         let advice = "A replica without Redis keeps its last run in memory, so restart all replicas first.\n";
@@ -57,6 +66,35 @@ async fn clear_stored_result(change: &mut Change) -> Result<(), Exit> {
     let only_in_database = change.tools.clear_result(&change.lock.key).await?;
     report_cleared(change, only_in_database).await;
     Ok(())
+}
+
+/// Fails if the command would delete a record in the database, or if it is for a failed run, which has left no record.
+fn keep_commit(Change { lock, key, .. }: &Change) -> Result<(), Exit> {
+    let has_record = matches!(
+        lock.receipt,
+        Some(ReceiptKind::JobRun | ReceiptKind::Unreadable)
+    );
+    let success = lock.last_run.as_ref();
+    let has_failed = lock.runs.first().is_some_and(|run| {
+        let is_later = success.is_none_or(|last| run.tick > Some(last.tick));
+        is_later && !matches!(run.outcome, RunOutcome::Running | RunOutcome::Succeeded)
+    });
+    let committed = success.map_or(
+        "has a record that this version cannot read".to_owned(),
+        ToString::to_string,
+    );
+    let reason = match (has_failed, has_record) {
+        (true, _) if has_record || success.is_none() => format!(
+            "the latest run of {key} has not succeeded, so nothing needs clearing, and its next call runs it again; \
+             to start that now, use `rerun --now` for this job or its outer job"
+        ),
+        (_, true) => format!(
+            "{key} {committed}, and that run has committed in the database, so it would commit twice; \
+             check the key, and add --force only if that work has been reversed"
+        ),
+        _ => return Ok(()),
+    };
+    Err(nothing_done(&reason))
 }
 
 /// Fails if there is nothing to clear.

@@ -74,6 +74,7 @@ fn run(run: &Run) -> Value {
 fn summary(lock: &Inspection, prefix: &str) -> Value {
     let status = lock.status();
     let (owner, remaining) = holder(&status);
+    let announced = lock.announcement.as_ref();
     let permits = lock.permits.iter().map(|permit| {
         let (owner, remaining) = holder(&permit.status);
         json!({
@@ -94,6 +95,10 @@ fn summary(lock: &Inspection, prefix: &str) -> Value {
         "job": lock.is_job,
         "scheduled": lock.is_scheduled,
         "overdue": lock.is_overdue,
+        "leader": lock.is_leader(),
+        "name": announced.map(|it| &it.name),
+        "schedule": announced.and_then(|it| it.schedule.as_ref()),
+        "absent_since_ms": announced.and_then(|it| unix_millis(it.absent_since?)),
         "last_run": lock.last_run.as_ref().map(|run| json!({
             "age_ms": millis(run.age),
             "holder": run.owner.label(),

@@ -33,6 +33,13 @@ pub(crate) async fn resume(settings: &Settings, target: &Target) -> Result<(), E
 async fn begin(change: &mut Change, time: Duration, force: bool) -> Result<(), Exit> {
     if !force {
         change.require_known()?;
+        if !change.lock.permits.is_empty() {
+            return Err(nothing_done(&format!(
+                "{} is a semaphore, and a pause takes only its permit 0, so calls would continue; \
+                 pause the jobs that call it, or add --force to take that one permit",
+                change.key
+            )));
+        }
     }
     let (key, stopped) = (change.key.clone(), stopped(&change.lock));
     change.confirm(&format!("pause {key}{stopped}"))?;

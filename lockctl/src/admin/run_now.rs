@@ -28,6 +28,7 @@ pub(crate) async fn run_now(settings: &Settings, target: &Target, force: bool) -
 async fn request(change: &mut Change, force: bool) -> Result<(), Exit> {
     if !force {
         change.require_known()?;
+        require_cron(change)?;
     }
     let Change {
         tools, lock, key, ..
@@ -60,4 +61,24 @@ async fn request(change: &mut Change, force: bool) -> Result<(), Exit> {
     );
     change.output.add(&text);
     Ok(())
+}
+
+/// Fails if Redis shows that nothing would take the request.
+fn require_cron(Change { lock, key, .. }: &Change) -> Result<(), Exit> {
+    let announced = lock.announcement.as_ref().map(|it| it.schedule.as_deref());
+    let problem = match announced {
+        // The library rejects this one as an invalid call.
+        _ if lock.last_run.as_ref().is_some_and(|it| it.due().is_none()) => return Ok(()),
+        Some(None) => "is a leader, which starts as soon as its lock is free",
+        Some(Some(schedule)) if schedule.starts_with("every") => {
+            "has `every`, so it runs at its next attempt, and needs no request"
+        }
+        _ if lock.is_outside_repeat() => {
+            "is called outside `repeat`, so it takes no request; for an inner job, pass the outer job's key"
+        }
+        _ => return Ok(()),
+    };
+    Err(nothing_done(&format!(
+        "{key} {problem}. Add --force if it has just become a `cron` job of `repeat`"
+    )))
 }

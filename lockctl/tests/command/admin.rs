@@ -98,3 +98,18 @@ fn each_command_warns_about_a_key_with_invisible_characters() {
         }
     }
 }
+
+#[test]
+fn inspect_says_if_nothing_is_stored_and_mentions_a_doubled_prefix() {
+    let site = Site::start(1);
+    site.assert("$RUN --tick 1 -- true", 0);
+    for (key, expected) in [
+        ("k", [false; 2]),
+        ("j", [true, false]),
+        ("shop:k", [true; 2]),
+    ] {
+        let (output, _) = site.assert(&format!("lockctl inspect {key}"), 0);
+        let found = ["Nothing is stored", "the prefix"].map(|it| output.contains(it));
+        assert_eq!(found, expected, "{output}");
+    }
+}

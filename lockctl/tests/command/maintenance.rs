@@ -1,38 +1,25 @@
-//! The runbook's loops that pause all jobs, and resume only those.
-
-use std::path::Path;
+//! `pause --all` and `resume --all`.
 
 use lock_tests::{DEADLINE, eventually};
 
 use crate::site::{Site, assert_status};
 
-const PAUSE: usize = 0;
-const RESUME: usize = 1;
-
-/// The shell code that runs the command which `kubectl exec` was given.
-const EXEC: &str = r#""$@""#;
-
 const ODD_KEY: &str = "-a b `false` $HOME; 'x' \"y\" \\ *\nz";
 
-/// Runs a printed loop with a `kubectl` that starts its command on this machine, with `exec`.
+/// Runs the command that the runbook prints, and returns its output.
 #[track_caller]
-fn run(site: &Site, folder: &Path, which: usize, exec: &str, status: i32) -> String {
+fn pause(site: &Site) -> String {
     let runbook = include_str!("../../../deploy/runbook.md");
-    let (_, section) = runbook.split_once("## Pause all jobs").unwrap();
-    let (script, _) = section
-        .split("```sh\n")
-        .nth(which + 1)
-        .unwrap()
-        .split_once("```")
-        .unwrap();
+    let command = &runbook[runbook.find("lockctl pause --all --for").unwrap()..];
+    site.assert(command.lines().next().unwrap(), 0).0
+}
 
+/// Runs the last line of an output.
+#[track_caller]
+fn resume(site: &Site, output: &str, status: i32) {
     let mut command = site.shell(r#"bash -c "$SCRIPT""#);
-    command.env(
-        "SCRIPT",
-        format!("kubectl() {{ shift 5; {exec}; }}\n{script}"),
-    );
-    command.current_dir(folder);
-    assert_status(command, status).0
+    command.env("SCRIPT", output.lines().last().unwrap());
+    assert_status(command, status);
 }
 
 /// Has a job that has not been due yet, two that have run, and one that is paused for its own reason.
@@ -64,38 +51,87 @@ fn paused(site: &Site) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_loops_leave_an_earlier_pause_and_can_be_repeated_after_a_fault() {
-    let disconnect = format!("{EXEC}; return 1");
-    for fault in [&*disconnect, "exit 1", "return 69"] {
-        let (site, folder) = (with_jobs(1).await, tempfile::tempdir().unwrap());
-        let faulty = format!("if [[ $* == *report ]]; then {fault}; else {EXEC}; fi");
-        let status = if fault == "return 69" { 69 } else { 1 };
+async fn a_maintenance_leaves_the_earlier_pauses() {
+    let site = with_jobs(1).await;
+    let mut command = site.shell(r#"lockctl pause --for 9h --yes -- "$KEY""#);
+    command.env("KEY", ODD_KEY);
+    assert_status(command, 0);
+    let (keys, _) = site.assert("lockctl pause --all --for 2h", 2);
+    assert_eq!(keys.lines().count(), 4, "{keys}");
+    assert_eq!(paused(&site), [ODD_KEY, "harmful"]);
 
-        run(&site, folder.path(), PAUSE, &faulty, status);
-        run(&site, folder.path(), PAUSE, EXEC, 0);
+    // The second maintenance begins while the resumed keys are still paused.
+    for _ in 0..2 {
+        let output = pause(&site);
+        let end = output.lines().last().unwrap();
+        assert!(output.find(end) < output.find("paused 4 of 4"), "{output}");
+        assert!(output.contains("an earlier `pause --all`"), "{output}");
         assert_eq!(paused(&site), [ODD_KEY, "harmful", "k", "report"]);
 
-        run(&site, folder.path(), RESUME, &faulty, 1);
-        run(&site, folder.path(), RESUME, EXEC, 0);
-        assert_eq!(paused(&site), ["harmful"]);
-        assert_eq!(folder.path().read_dir().unwrap().count(), 0);
-
-        // The next maintenance begins while the resumed keys are still paused.
-        let output = run(&site, folder.path(), PAUSE, EXEC, 0);
-        assert!(
-            output.starts_with("skipped \"harmful\", whose pause ends in 5"),
-            "{output}"
-        );
-        assert_eq!(paused(&site).len(), 4);
+        resume(&site, &output, 0);
+        assert_eq!(paused(&site), [ODD_KEY, "harmful"]);
     }
+    let locks = site.json("list", 0)["locks"].take();
+    let hours = [0, 1].map(|it| locks[it]["expires_in_ms"].as_u64().unwrap() / 3_600_000);
+    assert_eq!(hours, [8, 1]);
+}
+
+#[tokio::test]
+async fn a_truncated_list_or_an_unknown_exception_changes_nothing() {
+    let site = with_jobs(1).await;
+    site.assert("lockctl pause --all --for 2h --yes --limit 2", 2);
+    site.assert("lockctl resume --all --yes --limit 2", 2);
+    site.assert("lockctl resume --all --yes --except harmfull", 2);
+    assert_eq!(site.assert("lockctl resume --all", 2).0, "harmful\n");
+    site.assert("lockctl resume report --all --yes", 64);
+    assert_eq!(paused(&site), ["harmful"]);
+}
+
+#[tokio::test]
+async fn a_leader_is_paused_and_another_held_lock_is_named() {
+    let site = Site::start(1);
+    let announced = "1 @announced leader 7 outbox\t";
+    site.fleet.servers()[0].command::<()>(&["SET", "{shop:relay}:lock-runs", announced]);
+    let _holder = site.hold("--ttl 60s").await;
+
+    let output = pause(&site);
+    assert!(output.contains("still held: k\n"), "{output}");
+    assert_eq!(paused(&site), ["relay"]);
+    let relay = site.json("inspect relay", 0);
+    assert_eq!([&relay["leader"], &relay["job"]], [true, false]);
+    assert_eq!(relay["name"], "outbox");
+}
+
+#[tokio::test]
+async fn outer_jobs_are_paused_first_and_resumed_last() {
+    let site = with_jobs(1).await;
+    let server = &site.fleet.servers()[0];
+    server.set_config("slowlog-max-len", "10000");
+    server.set_config("slowlog-log-slower-than", "0");
+    // Newest first, and without repetitions.
+    let changed_keys = || {
+        let log: Vec<(u64, u64, u64, Vec<String>, String, String)> =
+            server.command(&["SLOWLOG", "GET", "10000"]);
+        server.command::<()>(&["SLOWLOG", "RESET"]);
+        let writes = log.into_iter().map(|it| it.3);
+        let writes = writes.filter(|it| ["SET", "PEXPIRE"].contains(&&*it[0]));
+        let mut keys: Vec<_> = writes.map(|it| it[1].clone()).collect();
+        keys.retain(|key| ["shop:k", "shop:report"].contains(&&**key));
+        keys.dedup();
+        keys
+    };
+
+    let output = pause(&site);
+    assert_eq!(changed_keys(), ["shop:report", "shop:k"]);
+    resume(&site, &output, 0);
+    assert_eq!(changed_keys(), ["shop:k", "shop:report"]);
 }
 
 #[tokio::test]
 async fn all_jobs_resume_although_a_node_is_down() {
-    let (site, folder) = (with_jobs(3).await, tempfile::tempdir().unwrap());
-    run(&site, folder.path(), PAUSE, EXEC, 0);
+    let site = with_jobs(3).await;
+    let output = pause(&site);
     site.fleet.servers()[0].kill();
-    run(&site, folder.path(), RESUME, EXEC, 1);
+    resume(&site, &output, 69);
     assert_eq!(paused(&site), ["harmful"]);
-    assert!(folder.path().join("paused-jobs").exists());
 }

@@ -89,3 +89,14 @@ fn permits_that_may_not_be_read_are_unknown() {
         "{lock}"
     );
 }
+
+#[test]
+fn a_pause_is_refused_while_another_permit_is_in_use() {
+    let site = Site::start(1);
+    let owner = format!("{:032} web-1", 0);
+    site.fleet.servers()[0].command::<()>(&["SET", "{shop:k}:lock-permit:2", &owner, "EX", "600"]);
+    let (_, error) = site.assert("lockctl pause k --for 2h --yes", 2);
+    assert!(error.contains("is a semaphore"), "{error}");
+    assert_eq!(site.json("inspect k", 0)["state"], "free");
+    site.assert("lockctl pause k --for 2h --yes --force", 0);
+}

@@ -67,6 +67,25 @@ async fn it_accepts_a_job_whose_schedule_has_become_shorter() {
     while replica.line().await != "runs" {}
 }
 
+#[tokio::test]
+async fn it_refuses_a_job_that_would_not_take_the_request() {
+    let site = Site::start(1);
+    let _replica = site.spawn("--every 1h --repeat", "false");
+    lock_tests::eventually(lock_tests::DEADLINE, "it is announced", || {
+        site.json("inspect k", 0)["schedule"] == "every 1h"
+    })
+    .await;
+    let run = format!("1 @after -\n1 {:032} - - 7 5 failed web", 1);
+    site.fleet.servers()[0].command::<()>(&["SET", "{shop:inner}:lock-runs", &run, "EX", "999"]);
+
+    for (key, reason) in [("k", "has `every`"), ("inner", "the outer job's key")] {
+        let (_, error) = site.assert(&format!("lockctl rerun {key} --now --yes"), 2);
+        assert!(error.contains(reason), "{error}");
+        assert!(site.json(&format!("inspect {key}"), 0)["run_requested_ms"].is_null());
+    }
+    site.assert("lockctl rerun inner --now --yes --force", 0);
+}
+
 #[test]
 fn each_command_of_the_runbook_works_without_a_prefix() {
     let (site, runbook) = (
@@ -80,6 +99,11 @@ fn each_command_of_the_runbook_works_without_a_prefix() {
         .map(|rest| rest.split(['`', '\n']).next().unwrap())
     {
         let command = command.replace("sleep 7200", "sleep 0");
+        // Without a prefix, `--all` would also take the keys of other programs.
+        if command.contains(" --all") {
+            site.assert(&format!("LOCK_PREFIX= LOCK_ACCEPT=no-prefix {command}"), 64);
+            continue;
+        }
         let output = site
             .shell(&format!("LOCK_PREFIX= LOCK_ACCEPT=no-prefix {command}"))
             .output()

@@ -156,3 +156,31 @@ async fn a_run_reads_the_runs_once_and_starts_if_it_cannot() {
     let reads = commands.iter().filter(|it| it.3 == ["PTTL", KEY]);
     assert_eq!(reads.count(), runs.load(SeqCst));
 }
+
+#[tokio::test]
+async fn only_after_two_crashes_does_an_inner_job_store_its_start() {
+    for crashes in [1, 2] {
+        let fleet = Fleet::start(1);
+        let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+        let runs = (0..crashes).map(|id| format!("1 {id:032} - - {id} - running web"));
+        server.command::<()>(&["SET", KEY, &runs.collect::<Vec<_>>().join("\n")]);
+
+        let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
+        let outer = locks.lock("job").every(Duration::from_hours(1));
+        let inner = locks.lock("customer").tick(1);
+        tokio::spawn(locks.repeat(move || {
+            let (inner, started) = (inner.clone(), started.clone());
+            outer.clone().run(async move |_| {
+                let body = async move |_| {
+                    started.send(()).unwrap();
+                    std::future::pending::<()>().await;
+                };
+                inner.run(body).await
+            })
+        }));
+        starts.recv().await.unwrap();
+
+        let runs = locks.inspect("customer").await.unwrap().runs;
+        assert_eq!(runs.len(), crashes - 1, "{runs:?}");
+    }
+}

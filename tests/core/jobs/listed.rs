@@ -81,7 +81,7 @@ async fn a_deleted_job_is_overdue_after_two_periods() {
 }
 
 #[tokio::test]
-async fn a_job_is_announced_once_and_never_shortens_the_ttl() {
+async fn each_repeat_announces_its_job_and_never_shortens_the_ttl() {
     logs::capture();
     let fleet = listable(1);
     let server = &fleet.servers()[0];
@@ -95,23 +95,47 @@ async fn a_job_is_announced_once_and_never_shortens_the_ttl() {
     for key in ["job", "job", "job", "new"] {
         repeat(&locks, locks.lock(key).cron("0 3 * * *"));
     }
+    let writes = || {
+        let commands: Vec<(u64, u64, u64, Vec<String>, String, String)> =
+            server.command(&["SLOWLOG", "GET", "10000"]);
+        let is_write = |words: &Vec<String>| words[0] == "SET" && words[1] == KEY;
+        commands.iter().filter(|it| is_write(&it.3)).count()
+    };
     eventually(DEADLINE, "each is announced", || {
-        let is_announced = |key| {
-            server
-                .get(key)
-                .is_some_and(|it| it.starts_with("1 @scheduled"))
-        };
-        logged("job scheduled").len() == 4 && is_announced(KEY) && is_announced("{new}:lock-runs")
+        writes() >= 3 && server.get("{new}:lock-runs").is_some()
     })
     .await;
 
-    assert!(server.get(KEY).unwrap().ends_with(&run));
+    let value = server.get(KEY).unwrap();
+    let lines: Vec<_> = value.lines().collect();
+    assert!(lines[0].starts_with("1 @scheduled "), "{value}");
+    assert!(lines[1].ends_with("\tcron 0 3 * * * in UTC"), "{value}");
+    assert_eq!(lines[2..], [run]);
     assert!(server.pttl(KEY) > 8_000_000_000);
     assert_eq!(server.pttl("{new}:lock-runs") / 86_400_000, 7);
-    let commands: Vec<(u64, u64, u64, Vec<String>, String, String)> =
-        server.command(&["SLOWLOG", "GET", "10000"]);
-    let is_write = |words: &Vec<String>| words[0].starts_with("EVAL") && words[3] == KEY;
-    assert_eq!(commands.iter().filter(|it| is_write(&it.3)).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_memory_an_announcement_never_ages() {
+    let locks = pod();
+    repeat(&locks, locks.lock("job").cron("0 3 1 1 *"));
+    sleep(100 * 24 * HOUR).await;
+    let job = locks.inspect("job").await.unwrap();
+    assert_eq!(job.announcement.unwrap().absent_since, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn clearing_the_last_run_keeps_the_ten_failures_after_it() {
+    let locks = pod();
+    for tick in 0..11_u64 {
+        let job = locks.lock("job").tick(tick);
+        let outcome = (tick == 0).then_some(()).ok_or(());
+        drop(job.run(async move |_| outcome).await.unwrap());
+        sleep(SECOND).await;
+    }
+    locks.clear_last_run("job").await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(locks.inspect("job").await.unwrap().runs.len(), 10);
 }
 
 #[distributed_lock(key = "known:{user}", tick = tick, max_hold = "1m")]

@@ -158,6 +158,16 @@ async fn if_it_stays_busy_each_enclosing_job_runs_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_log_says_if_an_operator_has_paused_it() {
+    logs::capture();
+    let locks = at_midnight();
+    locks.pause("inner", HOUR).await.unwrap();
+    locks.scope(outer("tick")).await;
+    assert_eq!(logged("inside a job is paused by an operator").len(), 1);
+    assert_eq!(logged("still busy after its wait").len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn repeat_logs_the_cause_and_makes_another_attempt() {
     logs::capture();
     let locks = pod();

@@ -27,6 +27,7 @@ async fn is_requested(locks: &LockManager) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn one_replica_runs_a_failed_job_in_the_morning() {
+    lock_tests::logs::capture();
     PANICS.set(6);
     let (_pods, operator) = (start(nightly), pod());
     until("01 09:00").await;
@@ -35,6 +36,8 @@ async fn one_replica_runs_a_failed_job_in_the_morning() {
     assert!(is_requested(&operator).await);
     until("01 09:01").await;
     assert_eq!(begun(), ["01 09:00"]);
+    let line = logged("job started").pop().unwrap();
+    assert!(line.contains("requested"), "{line}");
     assert!(!is_requested(&operator).await);
     let last_run = operator.inspect("job").await.unwrap().last_run.unwrap();
     assert_eq!(

@@ -55,7 +55,7 @@ async fn a_tick_or_a_receipt_that_is_ahead_of_the_database_is_an_error() {
     let set_by_test = LockManager::in_memory_at(in_days(3));
     call(&set_by_test, in_days(3).into()).await.unwrap();
     let error = lock_error(call(&without_redis, in_days(0).into()).await);
-    assert!(error.to_string().contains("lockctl rerun"), "{error}");
+    assert!(error.to_string().contains("rerun KEY --force"), "{error}");
     alone()
         .with_database(&db)
         .clear_last_run("job")

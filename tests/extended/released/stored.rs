@@ -301,6 +301,18 @@ async fn a_request_for_a_run_and_the_record_of_a_cron_job_are_read() {
     );
 }
 
+/// Format 14.
+#[tokio::test]
+async fn an_announcement_is_read() {
+    let value = "1 @scheduled 5 9\n1 @announced 5 7 billing::settle\tcron 0 3 * * * in UTC";
+    let (_fleet, locks) = start_with("{job}:lock-runs", value, 600_000).await;
+    let announced = locks.inspect("job").await.unwrap().announcement.unwrap();
+    assert_eq!(announced.name, "billing::settle");
+    assert_eq!(announced.schedule.unwrap(), "cron 0 3 * * * in UTC");
+    let made = std::time::UNIX_EPOCH + Duration::from_millis(7);
+    assert_eq!(announced.absent_since, Some(made));
+}
+
 /// Format 13.
 #[tokio::test]
 async fn the_headers_of_recent_runs_are_read() {

@@ -194,6 +194,26 @@ async fn each_version_lists_the_runs_of_the_other_in_a_job_that_was_announced() 
 }
 
 #[tokio::test]
+async fn the_release_takes_no_leader_for_a_job_and_keeps_an_announcement() {
+    let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
+    let (locks, server) = (fleet.patient_manager().await, &fleet.servers()[0]);
+    let leader = "1 @announced leader 7 outbox\t";
+    server.command::<()>(&["SET", "{relay}:lock-runs", leader]);
+    assert!(locks.inspect("relay").await.unwrap().is_leader());
+    assert!(old_lockctl(&fleet, "inspect relay --json").contains(r#""job":false"#));
+
+    let job = "1 @scheduled 5 9\n1 @announced 5 7 settle\tevery 1h";
+    server.command::<()>(&["SET", "{job}:lock-runs", job]);
+    old_lockctl(&fleet, "run --key job --tick 1 -- false");
+    let row = old_lockctl(&fleet, "list job");
+    assert!(row.contains("overdue") && row.contains("failed"), "{row}");
+    let row = locks.list("job", 1).await.unwrap().to_string();
+    for part in ["overdue", "failed", "job `settle`, every 1h"] {
+        assert!(row.contains(part), "{row}");
+    }
+}
+
+#[tokio::test]
 async fn each_version_lists_the_latest_failure_of_an_inner_job() {
     let fleet = Fleet::of([lock_tests::RedisServer::options().also_permitted("+scan")]);
     let earlier = (1..=9).map(|id| format!("\n1 {id:032} 1 - {id} 5 failed web"));

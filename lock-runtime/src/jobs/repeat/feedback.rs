@@ -14,15 +14,15 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::hold::Hold;
-use crate::error::LockError;
+use crate::error::{LastRun, LockError};
 use crate::jobs::crashes::CrashDelay;
-use crate::jobs::log::RunLog;
+use crate::jobs::log::{RunLog, Start};
 use crate::jobs::run;
 use crate::jobs::run_end::RunEnd;
 use crate::key::LockKey;
 use crate::lease::{Lease, current, job_run};
 use crate::manager::ManagerInner;
-use crate::node::{RunOutcome, StoredRecord, StoredValue};
+use crate::node::{LockOwner, RunOutcome, StoredRecord, StoredValue};
 use crate::options::Plan;
 use crate::quorum::NotAcquired;
 use crate::schedule::Schedule;
@@ -73,10 +73,10 @@ pub(in crate::jobs) enum DelayedBy {
 }
 
 impl Outcome {
-    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>, is_retry: bool) -> Self {
+    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>, start: Start) -> Self {
         match acquired {
             Ok(lease) => Self::Ran(AwaitedRun {
-                log: run::prepare(lease, is_retry),
+                log: run::prepare(lease, start),
                 last: job_run::last_run(lease.inner()),
                 end: OnceLock::new(),
             }),
@@ -132,6 +132,27 @@ impl JobReport {
     /// Whether the call was skipped because of the time, which says nothing about the state of the job.
     pub(super) fn was_early(&self) -> bool {
         matches!(self.outcome, Outcome::NotDue(_) | Outcome::Delayed(..))
+    }
+
+    /// The job's last success, if the call has found it or is that success.
+    pub(super) fn last_success(&self) -> Option<LastRun> {
+        let record = match &self.outcome {
+            Outcome::Ran(run) if run.has_succeeded() => {
+                let own = self.plan.schedule()?.record(
+                    None,
+                    Duration::ZERO,
+                    (0, 0),
+                    LockOwner(Box::default()),
+                );
+                return Some(LastRun::from(&StoredRecord::new(own)));
+            }
+            Outcome::Ran(run) => run.last.as_ref()?,
+            Outcome::Done(last) => last,
+            _ => return None,
+        };
+        let mut last = LastRun::from(record);
+        last.age = last.age.saturating_add(self.manager.context.since(self.at));
+        Some(last)
     }
 
     /// Whether this or another replica has succeeded for the call's due time or period.

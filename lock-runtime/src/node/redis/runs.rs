@@ -7,7 +7,9 @@ use super::RedisNode;
 use super::commands::{UPDATE_RUNS, whole_millis};
 use super::server::Server;
 use crate::node::stored::runs::run_id;
-use crate::node::{Deadline, Header, NodeError, Pending, Run, RunsUpdate, ServerErrorKind};
+use crate::node::{
+    Announced, Deadline, Header, NodeError, Pending, Run, RunsUpdate, ServerErrorKind,
+};
 
 /// Names the script by its hash if the server has it, because its source is ten times as long as the rest of the request.
 pub(super) fn update(
@@ -22,6 +24,8 @@ pub(super) fn update(
         whole_millis(update.ttl),
         update.header.as_ref().map_or_default(Header::line),
         update.success.as_ref().map_or_default(run_id),
+        update.announced.as_ref().map_or_default(Announced::line),
+        update.postpones,
     );
     Box::pin(async move {
         let mut sends_source = false;

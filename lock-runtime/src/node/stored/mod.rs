@@ -1,5 +1,6 @@
 //! The values that outlive a lock on a node: last-run records, stored results and in-doubt markers.
 
+pub(super) mod announcement;
 pub(super) mod record;
 pub(super) mod result;
 pub(super) mod run_list;

@@ -6,17 +6,19 @@
 //! 1 @after <id>
 //! ```
 //!
-//! Version 0.6 ignores the header, and drops it like a run once ten runs follow it. Each write therefore repeats it.
+//! An [announcement](super::announcement) can follow the header. A leader has only that line, so version 0.7 does not take it
+//! for a job.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::announcement::Announced;
 use super::runs::{MAX_RUNS, Run, RunOutcome, run_id};
 use crate::token::LockOwner;
 use crate::util::wall_clock::span;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Header {
-    /// `repeat` has scheduled the job. The header stays as it is until the schedule changes.
+    /// `repeat` has scheduled the job. Only an announcement replaces the header, after a success or with another schedule.
     Scheduled {
         schedule: u64,
         /// When the job is overdue if it does not succeed with this schedule.
@@ -58,6 +60,9 @@ pub(crate) struct RunsUpdate {
     /// A run to add, or whose end to record.
     pub(crate) run: Option<Run>,
     pub(crate) header: Option<Header>,
+    /// Whether the header's deadline counts from a success, so that it replaces an earlier one of the same schedule.
+    pub(crate) postpones: bool,
+    pub(crate) announced: Option<Announced>,
     /// The owner in the last-run record. That run has succeeded, even if its end was not written.
     pub(crate) success: Option<LockOwner>,
     /// The minimum TTL of the value.
@@ -74,20 +79,23 @@ impl RunsUpdate {
 #[derive(Debug, Default)]
 pub(crate) struct RunList {
     pub(crate) header: Option<Header>,
+    pub(crate) announced: Option<Announced>,
     pub(crate) runs: Vec<Run>,
 }
 
 impl RunList {
     pub(crate) fn read(value: &[u8]) -> Self {
-        let first_line = str::from_utf8(value).unwrap_or_default().lines().next();
+        let lines = || str::from_utf8(value).unwrap_or_default().lines();
         Self {
-            header: first_line.and_then(Header::read),
+            header: lines().next().and_then(Header::read),
+            announced: lines().find_map(Announced::read),
             runs: Run::read_all(value),
         }
     }
 
     pub(crate) fn text(&self) -> String {
         let header = self.header.iter().map(Header::line);
+        let header = header.chain(self.announced.iter().map(Announced::line));
         let lines: Vec<_> = header.chain(self.runs.iter().map(Run::line)).collect();
         lines.join("\n")
     }
@@ -103,10 +111,19 @@ impl RunList {
         use Header::{After, Scheduled};
 
         let keeps_header = match (&self.header, &update.header) {
-            (Some(Scheduled { schedule: old, .. }), Some(Scheduled { schedule, .. })) => {
-                old == schedule
+            (
+                Some(Scheduled {
+                    schedule: old,
+                    overdue: earlier,
+                }),
+                Some(Scheduled { schedule, overdue }),
+            ) if update.run.is_none() => {
+                old == schedule && !(update.postpones && earlier < overdue)
             }
+            // A run of a replica that is about to be replaced must not bring back its schedule.
             (Some(Scheduled { .. }), _) => true,
+            // An operator's clearing concerns only a job that already has such a header.
+            (None, Some(After(_))) if update.run.is_none() => true,
             (Some(After(old)), Some(After(id))) if old != id => {
                 self.runs.clear();
                 false
@@ -123,6 +140,7 @@ impl RunList {
         if !keeps_header {
             self.header.clone_from(&update.header);
         }
+        self.announced = update.announced.clone().or(self.announced.take());
 
         for run in &mut self.runs {
             if !run.has_ended() && update.success.as_ref() == Some(&run.owner) {
@@ -136,8 +154,7 @@ impl RunList {
                 None => self.runs.push(run.clone()),
             }
         }
-        // An operator's clearing writes that header for any job, but adds no run.
-        let keeps_latest = update.run.is_some() && matches!(self.header, Some(After(_)));
+        let keeps_latest = matches!(self.header, Some(After(_)));
         let kept = if keeps_latest { 1 } else { MAX_RUNS };
         self.runs.drain(..self.runs.len().saturating_sub(kept));
     }

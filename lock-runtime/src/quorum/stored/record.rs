@@ -103,7 +103,7 @@ impl Quorum {
             success: Some(last.record.owner.clone()),
             header: Some(Header::after(Some(&last.record.owner))),
             ttl: last.left,
-            run: None,
+            ..RunsUpdate::default()
         };
         self.update_runs(key, &update, self.context.lifecycle.unreported_runs.guard());
     }

@@ -64,23 +64,20 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
     let held = locks.lock("order:1").ttl(DEADLINE).wait(DEADLINE).acquire();
     let _held = held.await.expect("the lock is free");
     let job = locks.lock("cron:invoices").ttl(DEADLINE).wait(DEADLINE);
-    job.tick(1)
-        .run(|_| async {})
-        .await
-        .expect("the job has not run");
+    let run_job = || job.clone().tick(1).run(|_| async {});
+    run_job().await.expect("the job has not run");
     nodes[3]
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
 
-    // The loops pass their arguments through a shell function.
+    // The loop passes its arguments through a shell function.
     let runbook = read(&repository("deploy/runbook.md")).replace(r#""$@"; }"#, "list --json");
     let lines = runbook.split("kubectl -n shop exec ").skip(1);
     let lines = lines.filter_map(|rest| rest.split(['\n', '`', '#']).next());
     let mut lines: BTreeSet<_> = lines.map(str::trim).collect();
     for (command, expected) in [
-        ("env -u", "cron:invoices"),
+        ("LOCK_DATABASE lockctl list", "cron:invoices"),
         ("lockctl check", "5 of 5 nodes vote"),
-        ("-- lockctl list --json", "cron:invoices"),
         ("lockctl list", "payments-0"),
         ("inspect order", "payments-0"),
         ("cli info", "evicted_keys:"),
@@ -89,9 +86,11 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("cli slowlog", "\n"),
         ("cli --scan", "shop:order:N"),
         ("lockctl release", "taken from its holder"),
+        ("LOCK_DATABASE lockctl rerun", "runs again"),
         ("invoices --yes", "runs again"),
         ("invoices --now", "within a minute"),
-        ("lockctl pause", "paused for 2h"),
+        ("lockctl pause cron", "paused for 2h"),
+        ("lockctl pause --all", "paused 1 of 1"),
         ("lockctl resume", "resumed"),
         ("inspect checkout", "stored result:"),
         ("clear-result", "runs again"),
@@ -100,6 +99,9 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         let output = exec(line, &rendered, &nodes);
         assert!(output.contains(expected), "{line}: {output}");
         lines.remove(line);
+        if command == "LOCK_DATABASE lockctl rerun" {
+            run_job().await.expect("the job was cleared");
+        }
     }
     assert!(lines.is_empty(), "not tested: {lines:?}");
     assert_eq!(checkout(2).await.expect("the lock is free"), 2);

@@ -30,8 +30,11 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
 
     let runbook = include_str!("../../../../deploy/runbook.md");
     for line in block(runbook, "Then clear the job's own record", "sh").lines() {
-        let (_, arguments) = line.split_once(" -- lockctl ").unwrap();
-        let mut command = lockctl::command();
+        let (_, words) = line.split_once(" -- ").unwrap();
+        let (before, arguments) = words.split_once("lockctl ").unwrap();
+        let mut command = std::process::Command::new("env");
+        command.args(before.split_whitespace());
+        command.arg(lockctl::command().get_program());
         command.args(arguments.split(' ')).envs([
             ("LOCK_NODES", fleet.lock_nodes()),
             ("LOCK_ACCEPT", "no-prefix".into()),

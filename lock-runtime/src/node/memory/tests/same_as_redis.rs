@@ -15,8 +15,8 @@ use crate::node::redis::keys;
 use crate::node::redis::{Address, Endpoint, RedisNode, tests::node};
 use crate::node::testing::ask_if_missing;
 use crate::node::{
-    Content, Fence, Header, Kind, Order, PauseChange, Record, RecordValidity, Run, RunOutcome,
-    StoredRecord, StoredResult,
+    Announced, Content, Fence, Header, Kind, Order, PauseChange, Record, RecordValidity, Run,
+    RunOutcome, StoredRecord, StoredResult,
 };
 
 const KEY: &str = "k";
@@ -300,21 +300,34 @@ fn runs_update() -> impl Strategy<Value = RunsUpdate> {
         outcome,
     });
     let header = prop_oneof![
-        1 => (0..2_u64, hours()).prop_map(|(schedule, time)| Header::Scheduled { schedule, overdue: UNIX_EPOCH + time }),
+        3 => (0..2_u64, hours()).prop_map(|(schedule, time)| Header::Scheduled { schedule, overdue: UNIX_EPOCH + time }),
         9 => option::of(0..2_u8).prop_map(move |id| Header::after(id.map(owner).as_ref())),
     ];
     let success = option::of((0..14_u8).prop_map(owner));
     let parts = (
-        option::weighted(0.9, run),
+        option::weighted(0.7, run),
         option::of(header),
         success,
         hours(),
     );
-    parts.prop_map(|(run, header, success, ttl)| RunsUpdate {
-        run,
-        header,
-        success,
-        ttl,
+    let announced = (0..3_u64, any::<bool>()).prop_map(|(job, postpones)| {
+        let announced = Announced {
+            job: Some(job),
+            made: UNIX_EPOCH,
+            name: "1 @announced 1 1 running".to_owned(),
+            schedule: String::new(),
+        };
+        ((job > 0).then_some(announced), postpones)
+    });
+    (parts, announced).prop_map(|((run, header, success, ttl), (announced, postpones))| {
+        RunsUpdate {
+            run,
+            header,
+            postpones,
+            announced,
+            success,
+            ttl,
+        }
     })
 }
 
