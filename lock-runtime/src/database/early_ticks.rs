@@ -42,7 +42,7 @@ pub(super) fn check_ticks(
         && let Some(ahead) = too_far(time(run.tick))
     {
         format!(
-            "its receipt is {} ahead of the database, so a clock was wrong; clear it with `lockctl rerun KEY` and `--database`, where KEY is the job's `key` argument and not its name",
+            "its receipt is {} ahead of the database, so a clock was wrong; clear it with `lockctl rerun KEY --force --yes` and `--database`, where KEY is the job's `key` argument and not its name",
             HumanDuration(ahead)
         )
     } else {

@@ -54,13 +54,11 @@ impl Announcer {
         let after_last =
             last.and_then(|it| overdue::listed_after(plan.period(), timetable, it, now));
         // A due time between a run with another schedule and this deploy was not missed.
-        let postpones = after_last.is_some()
-            && timetable
-                .zip(last)
-                .is_none_or(|(it, last)| it.has_made(last));
-        let overdue = after_last
-            .filter(|it| postpones || *it > first)
-            .unwrap_or(first);
+        let is_current = timetable
+            .zip(last)
+            .is_none_or(|(it, last)| it.has_made(last));
+        let after_last = after_last.filter(|it| is_current || *it >= first);
+        let (postpones, overdue) = (after_last.is_some(), after_last.unwrap_or(first));
 
         let schedule = match timetable {
             Some(timetable) => format!("cron {}", timetable.calendar),

@@ -90,7 +90,7 @@ fn keep_commit(Change { lock, key, .. }: &Change) -> Result<(), Exit> {
         ),
         (_, true) => format!(
             "{key} {committed}, and that run has committed in the database, so it would commit twice; \
-             check the key, and add --force only if that work has been reversed"
+             check the key, and add --force only if that work has been reversed, or its tick was wrong"
         ),
         _ => return Ok(()),
     };

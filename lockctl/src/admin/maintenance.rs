@@ -24,6 +24,7 @@ struct Maintenance {
     outer: Vec<Inspection>,
     other_jobs: Vec<Inspection>,
     other_locks: Vec<Inspection>,
+    has_listed_all_nodes: bool,
 }
 
 pub(crate) async fn pause_all(
@@ -87,9 +88,10 @@ pub(crate) async fn resume_all(
     site.name_others("still paused, but no known job", |it| {
         matches!(it, LockStatus::Paused { .. })
     })?;
+    let has_reached_all = has_reached_all && site.has_listed_all_nodes;
     if !has_reached_all {
         warn(
-            "a pause on the nodes that were not changed can hold a key again; repeat this command once they are back",
+            "a pause on the nodes that did not respond can hold a key again; repeat this command once they are back",
         );
     }
     Exit::unless(has_changed_all && has_reached_all, OUTAGE)
@@ -116,6 +118,7 @@ impl Maintenance {
             outer,
             other_jobs,
             other_locks,
+            has_listed_all_nodes: listing.failed_nodes.is_empty(),
         })
     }
 
@@ -175,6 +178,7 @@ async fn change(
                     changed += 1;
                     missed_nodes.extend(pause.failed_nodes.into_iter().map(|it| it.node));
                 }
+                Err(error @ LockError::InvalidCall { .. }) => return Err(error.into()),
                 Err(error) => {
                     failed += 1;
                     warn(&format!("not {done}: {error}"));

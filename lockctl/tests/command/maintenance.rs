@@ -83,6 +83,7 @@ async fn a_truncated_list_or_an_unknown_exception_changes_nothing() {
     site.assert("lockctl resume --all --yes --limit 2", 2);
     site.assert("lockctl resume --all --yes --except harmfull", 2);
     assert_eq!(site.assert("lockctl resume --all", 2).0, "harmful\n");
+    site.assert("lockctl pause --all --for 40d --yes", 64);
     site.assert("lockctl resume report --all --yes", 64);
     assert_eq!(paused(&site), ["harmful"]);
 }
@@ -134,4 +135,12 @@ async fn all_jobs_resume_although_a_node_is_down() {
     site.fleet.servers()[0].kill();
     resume(&site, &output, 69);
     assert_eq!(paused(&site), ["harmful"]);
+}
+
+#[test]
+fn resuming_fails_while_a_node_may_still_have_pauses() {
+    let site = Site::start(3);
+    site.assert("lockctl resume --all --yes", 0);
+    site.fleet.servers()[0].kill();
+    site.assert("lockctl resume --all --yes", 69);
 }

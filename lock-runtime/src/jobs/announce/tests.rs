@@ -116,14 +116,18 @@ async fn a_rarer_schedule_whose_window_is_done_is_not_overdue() {
 
 #[tokio::test(start_paused = true)]
 async fn a_last_run_of_an_old_replica_does_not_bring_back_its_schedule() {
-    let site = Site::start(1);
-    let old = site.deploy(|job| job.cron("0 * * * *"), Ok(()));
-    sleep(9 * HOUR + 58 * MINUTE).await;
-    site.deploy(|job| job.cron("0 3 * * *"), Ok(()));
-    sleep(3 * MINUTE).await;
-    old.abort();
-    sleep(5 * MINUTE).await;
-    site.assert_healthy_for(DAY).await;
+    // The replicas' random delays decide which one runs at 03:00.
+    for hours in [9, 2, 2, 2, 2, 2, 2] {
+        let site = Site::start(1);
+        let old = site.deploy(|job| job.cron("0 * * * *"), Ok(()));
+        sleep(hours * HOUR + 58 * MINUTE).await;
+        let new = site.deploy(|job| job.cron("0 3 * * *"), Ok(()));
+        sleep(3 * MINUTE).await;
+        old.abort();
+        sleep(5 * MINUTE).await;
+        site.assert_healthy_for(DAY).await;
+        new.abort();
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,4 +201,23 @@ async fn a_deleted_leader_keeps_its_row_for_a_day_unless_it_was_short_lived() {
     assert!(row.contains("nobody leads; no replica has had it"), "{row}");
     sleep(HOUR + MINUTE).await;
     assert!(!site.row().await.contains("relay"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_can_pass_from_a_job_to_a_leader_and_back() {
+    let site = Site::start(1);
+    let replica = site.deploy(|job| job.every(HOUR), Err(()));
+    sleep(MINUTE).await;
+    replica.abort();
+
+    let leader = site.lead();
+    sleep(HOUR).await;
+    let lock = site.job().await;
+    assert!(lock.is_leader() && !lock.is_job, "{lock}");
+    leader.abort();
+
+    let cron_job = site.manager().lock("job").wait(HOUR).tick(1);
+    cron_job.run(async |_| ()).await.unwrap();
+    sleep(MINUTE).await;
+    assert!(!site.job().await.is_leader());
 }

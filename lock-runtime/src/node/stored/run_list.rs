@@ -110,6 +110,13 @@ impl RunList {
     pub(crate) fn apply(&mut self, update: &RunsUpdate) {
         use Header::{After, Scheduled};
 
+        // A key that passes between a job and a leader forgets what it was.
+        if update.announced.as_ref().is_some_and(|it| it.job.is_none()) {
+            *self = Self::default();
+        }
+        self.announced
+            .take_if(|it| it.job.is_none() && update.run.is_some());
+
         let keeps_header = match (&self.header, &update.header) {
             (
                 Some(Scheduled {

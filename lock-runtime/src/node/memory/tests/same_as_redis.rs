@@ -310,9 +310,9 @@ fn runs_update() -> impl Strategy<Value = RunsUpdate> {
         success,
         hours(),
     );
-    let announced = (0..3_u64, any::<bool>()).prop_map(|(job, postpones)| {
+    let announced = (0..4_u64, any::<bool>()).prop_map(|(job, postpones)| {
         let announced = Announced {
-            job: Some(job),
+            job: (job < 3).then_some(job),
             made: UNIX_EPOCH,
             name: "1 @announced 1 1 running".to_owned(),
             schedule: String::new(),

@@ -15,6 +15,10 @@ if #stored + #header + #announced + #line >= MAX_BYTES or stored ~= '' and strin
 end
 local old_announced = string.match('\n' .. stored, '\n(1 @announced [^\n]*)') or ''
 local others = string.gsub('\n' .. stored, '\n1 @announced [^\n]*', '')
+-- A key that passes between a job and a leader forgets what it was.
+local LEADER = '^1 @announced leader '
+others = string.find(announced, LEADER) and '' or others
+old_announced = line ~= '' and string.find(old_announced, LEADER) and '' or old_announced
 local old_header = string.match(others, '^\n(1 @[^\n]*)') or ''
 local old_runs = string.sub(others, #old_header + 2)
 
