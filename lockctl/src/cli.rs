@@ -18,7 +18,7 @@ Examples:
   lockctl run --key migrate --wait 5m -- ./migrate
 
   # Run a nightly job on one of the machines that run this command.
-  lockctl run --key report --cron '0 3 * * *' --max-hold 2h --repeat -- ./report
+  lockctl run --key report --cron '0 3 * * *' --max-hold 30m --repeat -- ./report
 
   # List locks and their holders.
   lockctl list --prefix shop:

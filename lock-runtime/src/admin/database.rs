@@ -203,10 +203,10 @@ impl<D: Database> WithDatabase<D> {
         }
         let other = match (what, lock.receipt) {
             (Clear::Result, Some(ReceiptKind::JobRun)) => {
-                Some("its receipt is the run of a job; use `rerun` or `clear_last_run`")
+                Some("its idempotency record is a job's run; use `rerun` or `clear_last_run`")
             }
             (Clear::LastRun, Some(ReceiptKind::Stored | ReceiptKind::Mark)) => {
-                Some("it has a result or a mark; use `clear-result` or `clear_result`")
+                Some("it has a result or an in-doubt marker; use `clear-result` or `clear_result`")
             }
             _ => None,
         };

@@ -54,10 +54,10 @@ impl fmt::Display for Inspection {
         }
         if let Some(receipt) = self.receipt {
             let what = match receipt {
-                ReceiptKind::JobRun => "the receipt of a run",
+                ReceiptKind::JobRun => "the idempotency record of a run",
                 ReceiptKind::Stored => "a result",
-                ReceiptKind::Mark => "the mark of a point of no return",
-                ReceiptKind::Unreadable => "an unreadable receipt",
+                ReceiptKind::Mark => "an in-doubt marker",
+                ReceiptKind::Unreadable => "an unreadable idempotency record",
             };
             writeln!(f, "the database has {what}")?;
         }

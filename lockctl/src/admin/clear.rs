@@ -132,7 +132,7 @@ async fn report_cleared(change: &mut Change, only_in_database: bool) {
     let unless = if change.tools.has_database() {
         ""
     } else {
-        ", unless a database has its receipt"
+        ", unless a database has its idempotency record"
     };
     let text = format!(
         "{}: runs again at the next call{unless}{limit}\n",

@@ -84,8 +84,8 @@ fn a_list_without_redis_says_so_first() {
 async fn a_paused_job_runs_after_the_pause_is_ended() {
     let site = Site::start(1);
     let locks = service(&site, SystemTime::now() - DAY);
-    let runbook = include_str!("../../../deploy/runbook.md");
-    let section = runbook.split_once("## Pause a job").unwrap().1;
+    let page = include_str!("../../../docs/operations/jobs.md");
+    let section = page.split_once("## Pause a job").unwrap().1;
     site.assert("lockctl run --key cron:invoices --tick 1 -- false", 1);
     site.assert(printed(section, "lockctl pause cron:invoices"), 0);
     assert!(
@@ -135,8 +135,8 @@ async fn after_a_harmful_run_only_the_cleared_and_the_unfinished_inner_jobs_run(
     };
     assert_eq!(bill_until(8).await, [6, 7, 8]);
 
-    let runbook = include_str!("../../../deploy/runbook.md");
-    let section = runbook.split_once("## Stop a harmful run").unwrap().1;
+    let page = include_str!("../../../docs/operations/jobs.md");
+    let section = page.split_once("## Stop a harmful run").unwrap().1;
     let database = format!("LOCK_DATABASE='{}'", postgres.url());
     site.assert("lockctl pause cron:invoices --for 2h --yes", 0);
     for command in ["lockctl rerun", "lockctl resume"] {
@@ -320,4 +320,23 @@ fn recording_a_tick_again_extends_its_record() {
         let millis = server.pttl(record).cast_unsigned();
         assert_eq!(millis.div_ceil(24 * 3_600_000), days);
     }
+}
+
+#[test]
+fn the_documented_json_has_the_fields_of_inspect() {
+    let page = include_str!("../../../docs/reference/lockctl.md");
+    let (_, rest) = page.split_once("```json\n").unwrap();
+    let (sample, _) = rest.split_once("```").unwrap();
+    let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
+
+    let site = Site::start(1);
+    site.assert("$RUN --every 1h -- false", 1);
+    let lock = site.json("inspect k", 0);
+    let fields = |lock: &serde_json::Value| {
+        [lock, &lock["runs"][0]].map(|it| {
+            let names = it.as_object().unwrap().keys().cloned();
+            names.collect::<std::collections::BTreeSet<_>>()
+        })
+    };
+    assert_eq!(fields(&sample), fields(&lock));
 }

@@ -6,11 +6,11 @@ use crate::site::{Site, assert_status};
 
 const ODD_KEY: &str = "-a b `false` $HOME; 'x' \"y\" \\ *\nz";
 
-/// Runs the command that the runbook prints, and returns its output.
+/// Runs the command that the manual prints, and returns its output.
 #[track_caller]
 fn pause(site: &Site) -> String {
-    let runbook = include_str!("../../../deploy/runbook.md");
-    let command = &runbook[runbook.find("lockctl pause --all --for").unwrap()..];
+    let page = include_str!("../../../docs/operations/jobs.md");
+    let command = &page[page.find("lockctl pause --all --for").unwrap()..];
     site.assert(command.lines().next().unwrap(), 0).0
 }
 

@@ -88,11 +88,13 @@ async fn it_refuses_a_job_that_would_not_take_the_request() {
 
 #[test]
 fn each_command_of_the_runbook_works_without_a_prefix() {
-    let (site, runbook) = (
-        crate::database::site(),
-        include_str!("../../../deploy/runbook.md"),
-    );
-    let commands: Vec<_> = runbook.split("deploy/lockctl -- ").skip(1).collect();
+    let site = crate::database::site();
+    let runbook = include_str!("../../../deploy/runbook.md");
+    let in_pod = runbook.split("deploy/lockctl -- ").skip(1);
+    let jobs = include_str!("../../../docs/operations/jobs.md").lines();
+    let commands: Vec<_> = in_pod
+        .chain(jobs.filter(|line| line.starts_with("lockctl ")))
+        .collect();
     assert!(commands.len() >= 8, "{commands:?}");
     for command in commands
         .iter()

@@ -130,7 +130,7 @@ async fn clearing_the_last_run_keeps_the_ten_failures_after_it() {
     for tick in 0..11_u64 {
         let job = locks.lock("job").tick(tick);
         let outcome = (tick == 0).then_some(()).ok_or(());
-        drop(job.run(async move |_| outcome).await.unwrap());
+        assert_eq!(job.run(async move |_| outcome).await.unwrap(), outcome);
         sleep(SECOND).await;
     }
     locks.clear_last_run("job").await.unwrap();

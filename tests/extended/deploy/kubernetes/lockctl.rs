@@ -70,13 +70,21 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         .command(&["KEYS", "*"])
         .expect_err("this is an entry for the ACL log");
 
-    // The loop passes its arguments through a shell function.
-    let runbook = read(&repository("deploy/runbook.md")).replace(r#""$@"; }"#, "list --json");
+    // The page for jobs prints plain commands, and says once what goes before them.
+    let jobs = read(&repository("docs/operations/jobs.md"));
+    let in_pod = jobs
+        .split('`')
+        .find(|it| it.starts_with("kubectl"))
+        .unwrap();
+    let plain = jobs
+        .lines()
+        .filter(|it| it.starts_with("lockctl ") || it.starts_with("env "));
+    let mut runbook = read(&repository("deploy/runbook.md"));
+    runbook.extend(plain.map(|command| [in_pod, command, "\n"].join(" ")));
     let lines = runbook.split("kubectl -n shop exec ").skip(1);
     let lines = lines.filter_map(|rest| rest.split(['\n', '`', '#']).next());
     let mut lines: BTreeSet<_> = lines.map(str::trim).collect();
     for (command, expected) in [
-        ("LOCK_DATABASE lockctl list", "cron:invoices"),
         ("lockctl check", "5 of 5 nodes vote"),
         ("lockctl list", "payments-0"),
         ("inspect order", "payments-0"),

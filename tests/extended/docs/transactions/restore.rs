@@ -1,4 +1,4 @@
-//! The runbook's commands repeat a job whose work a database restore has undone.
+//! The operators' commands repeat a job whose work a database restore has undone.
 
 use super::block;
 use crate::transactions::*;
@@ -28,10 +28,9 @@ async fn the_job_skips_until_it_is_cleared_and_requested() {
     fleet.patient_manager().await.scope(job()).await.unwrap();
     assert_eq!(rows(&postgres), "0");
 
-    let runbook = include_str!("../../../../deploy/runbook.md");
-    for line in block(runbook, "Then clear the job's own record", "sh").lines() {
-        let (_, words) = line.split_once(" -- ").unwrap();
-        let (before, arguments) = words.split_once("lockctl ").unwrap();
+    let page = include_str!("../../../../docs/operations/jobs.md");
+    for line in block(page, "Then clear the job's own record", "sh").lines() {
+        let (before, arguments) = line.split_once("lockctl ").unwrap();
         let mut command = std::process::Command::new("env");
         command.args(before.split_whitespace());
         command.arg(lockctl::command().get_program());
@@ -68,12 +67,9 @@ fn clear_inner_jobs(
     limit: &str,
     exec: &str,
 ) -> std::process::Output {
-    let runbook = include_str!("../../../../deploy/runbook.md");
-    let script = block(
-        runbook,
-        "**Clear the records of any inner jobs first**",
-        "sh",
-    );
+    let page = include_str!("../../../../docs/operations/jobs.md");
+    let script = block(page, "**Clear the records of any inner jobs first**", "sh");
+    let script = script.replace("env -u", "kubectl -n shop exec deploy/lockctl -- env -u");
     let script = script.replace("invoice: --json", &format!("invoice: --json {limit}"));
     let kubectl = format!("kubectl() {{ shift 5; {exec}; }}");
     let program = std::path::PathBuf::from(lockctl::command().get_program());
