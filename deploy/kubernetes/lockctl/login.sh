@@ -1,13 +1,13 @@
 #!/bin/sh
-# Runs lockctl with the services' credentials, so that `check` verifies their permissions. Only `list` connects as `operator`,
-# because the services' user is not allowed to run SCAN.
+# Runs lockctl with the services' credentials, so that `check` verifies their permissions. Only `list` and `--all` connect as
+# `operator`, because the services' user is not allowed to run SCAN.
 set -euf
 
 case " $* " in
 *' -- '*) ;;
-*' list '*)
+*' list '* | *' --all '*)
     if [ -z "${OPERATOR_PASSWORD:-}" ]; then
-        echo 'lockctl: list needs operator-password in the Secret lock-redis; add it, then restart the lock nodes and this pod' >&2
+        echo 'lockctl: list and --all need operator-password in the Secret lock-redis; add it, then restart the lock nodes and this pod' >&2
     else
         nodes=
         IFS=,

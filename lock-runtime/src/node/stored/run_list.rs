@@ -166,3 +166,22 @@ impl RunList {
         self.runs.drain(..self.runs.len().saturating_sub(kept));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_does_not_replace_the_header_of_another_schedule() {
+        let mut list = RunList::read(b"1 @scheduled 1 9");
+        let run = format!("1 @scheduled 2 9\n1 {:032} - - 7 5 failed web", 1);
+        let mut run = RunList::read(run.as_bytes());
+        list.apply(&RunsUpdate {
+            run: run.runs.pop(),
+            header: run.header,
+            ..RunsUpdate::default()
+        });
+        let text = list.text();
+        assert!(text.starts_with("1 @scheduled 1 9\n1 0"), "{text}");
+    }
+}
