@@ -173,7 +173,10 @@ fn events_in_code() -> BTreeSet<EventRow> {
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
-                in_code.extend(events_in(&read(&path)));
+                // `log_run!` adds two fields, and chooses between two levels.
+                for call in ["log!(info, name, due,", "log!(debug, name, due,"] {
+                    in_code.extend(events_in(&read(&path).replace("log_run!(self,", call)));
+                }
             }
         }
     }
