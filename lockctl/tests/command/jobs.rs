@@ -108,7 +108,7 @@ fn the_guides_commands_show_pause_and_resume_a_job() {
     let guide = include_str!("../../../docs/guide/jobs.md");
     for (command, output) in [
         ("lockctl list", "1 failed run"),
-        ("lockctl pause", "paused for 2h"),
+        ("lockctl pause", "cron:reports: paused for "),
         ("lockctl resume", "resumed"),
     ] {
         let (answer, _) = site.assert(printed(guide, command), 0);

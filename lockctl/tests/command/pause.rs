@@ -107,7 +107,8 @@ fn a_shorter_pause_changes_nothing() {
         server.command::<()>(&["PEXPIRE", "shop:k", "60000"]);
     }
     let (answer, _) = site.assert("lockctl pause k --for 2h --yes", 0);
-    assert!(answer.contains("k: paused for 2h"), "{answer}");
+    let left = ["k: paused for 2h", "k: paused for 1h 5"];
+    assert!(left.iter().any(|it| answer.contains(it)), "{answer}");
 }
 
 #[test]

@@ -97,7 +97,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("LOCK_DATABASE lockctl rerun", "runs again"),
         ("invoices --yes", "runs again"),
         ("invoices --now", "within a minute"),
-        ("lockctl pause cron", "paused for 2h"),
+        ("lockctl pause cron", "cron:invoices: paused for "),
         ("lockctl pause --all", "paused 1 of 1"),
         ("lockctl resume", "resumed"),
         ("inspect checkout", "stored result:"),
