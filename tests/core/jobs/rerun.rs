@@ -226,22 +226,21 @@ mod slow {
             logged("job scheduled").len() == 1000 && server.keys("*:lock-runs").len() == 1000
         })
         .await;
-        let at_start = server.command_stats();
-        let commands = at_start.iter().filter(|(name, _)| *name != "keys");
-        assert!(
-            commands.map(|(_, calls)| calls).sum::<u64>() < 15 * 1000,
-            "{at_start:?}"
-        );
-        server.reset_command_stats();
-        let began = std::time::Instant::now();
+        // Counts all but the announcements, each of which is a script with three commands.
         let commands = || {
-            let stats = server.command_stats().into_iter();
-            let own = ["ping", "info", "config", "hello", "auth", "client"];
+            let stats = server.command_stats();
+            let announcements = stats.get("evalsha").copied().unwrap_or(0);
+            let own = ["ping", "info", "config", "hello", "auth", "client", "keys"];
             stats
+                .into_iter()
                 .filter(|(name, _)| !own.iter().any(|own| name.starts_with(own)))
                 .map(|(_, calls)| calls)
                 .sum::<u64>()
+                .saturating_sub(4 * announcements)
         };
+        assert!(commands() < 11 * 1000, "{:?}", server.command_stats());
+        server.reset_command_stats();
+        let began = std::time::Instant::now();
         eventually(10 * DEADLINE, "it asks twice", || commands() >= 4).await;
         assert!(
             commands() <= 2 + began.elapsed().as_secs() / 10,
