@@ -117,9 +117,10 @@ async fn each_repeat_announces_its_job_and_never_shortens_the_ttl() {
 
 #[tokio::test(start_paused = true)]
 async fn in_memory_an_announcement_never_ages() {
-    let locks = pod();
+    // A `pod` has a user's clock, which `repeat` would read every ten seconds.
+    let locks = LockManager::in_memory_at(time("02 00:00"));
     repeat(&locks, locks.lock("job").cron("0 3 1 1 *"));
-    sleep(100 * 24 * HOUR).await;
+    sleep(360 * DAY).await;
     let job = locks.inspect("job").await.unwrap();
     assert_eq!(job.announcement.unwrap().absent_since, None);
 }

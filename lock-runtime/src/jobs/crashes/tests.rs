@@ -168,7 +168,7 @@ async fn the_delay_counts_from_the_latest_start_and_is_logged_once_and_listed() 
     let listed = format!("`repeat` may run it again in {}", left_after(120));
     assert!(row.contains(&listed), "{row}");
 
-    assert_eq!(site.starts_after(HOUR).await, [delay]);
+    assert_eq!(site.starts_after(5 * MINUTE).await, [delay]);
     let [line] = &logged("listed-job", "ERROR")[..] else {
         panic!("{}", logs::captured())
     };
