@@ -73,18 +73,21 @@ pub(in crate::jobs) enum DelayedBy {
 }
 
 impl Outcome {
-    pub(in crate::jobs) fn of(acquired: &Result<Lease, NotAcquired>, start: Start) -> Self {
-        match acquired {
-            Ok(lease) => Self::Ran(AwaitedRun {
-                log: run::prepare(lease, start),
-                last: job_run::last_run(lease.inner()),
-                end: OnceLock::new(),
-            }),
-            Err(NotAcquired::Done(StoredValue::Run(last))) => Self::Done(last.clone()),
-            Err(NotAcquired::Error(LockError::NotDue { due_in, .. })) => Self::NotDue(*due_in),
-            Err(NotAcquired::Error(LockError::ShuttingDown { .. })) => Self::ShuttingDown,
-            Err(NotAcquired::Error(error)) if error.is_busy() => Self::Busy,
-            Err(_) => Self::Unavailable,
+    pub(in crate::jobs) fn with_lock(lease: &Lease, start: Start) -> Self {
+        Self::Ran(AwaitedRun {
+            log: run::prepare(lease, start),
+            last: job_run::last_run(lease.inner()),
+            end: OnceLock::new(),
+        })
+    }
+
+    pub(in crate::jobs) fn without_lock(reason: &NotAcquired) -> Self {
+        match reason {
+            NotAcquired::Done(StoredValue::Run(last)) => Self::Done(last.clone()),
+            NotAcquired::Error(LockError::NotDue { due_in, .. }) => Self::NotDue(*due_in),
+            NotAcquired::Error(LockError::ShuttingDown { .. }) => Self::ShuttingDown,
+            NotAcquired::Error(error) if error.is_busy() => Self::Busy,
+            _ => Self::Unavailable,
         }
     }
 }
