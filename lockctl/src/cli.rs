@@ -1,7 +1,6 @@
 //! Parses the command line and dispatches to the subcommands.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -41,28 +40,6 @@ struct Cli {
     settings: Settings,
 }
 
-#[derive(clap::Args)]
-struct Limit {
-    /// Maximum number of keys to examine
-    #[arg(long, default_value_t = admin::DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    limit: u32,
-}
-
-#[derive(clap::Args)]
-struct All {
-    /// Instead of one key, take every job and leader that `list` shows
-    #[arg(long, conflicts_with_all = ["key", "json"])]
-    all: bool,
-    #[command(flatten)]
-    limit: Limit,
-}
-
-/// Makes the key optional beside `--all`.
-fn unless_all(key: clap::Arg) -> clap::Arg {
-    let key = key.required(false).required_unless_present("all");
-    key.default_value_if("all", "true", "")
-}
-
 #[derive(Subcommand)]
 enum Command {
     /// Run a command under a lock
@@ -73,7 +50,7 @@ enum Command {
         /// Only list keys that start with this string, after the prefix
         start: Option<String>,
         #[command(flatten)]
-        limit: Limit,
+        limit: admin::Limit,
         #[command(flatten)]
         format: Format,
     },
@@ -93,35 +70,9 @@ enum Command {
         permit: Option<u16>,
     },
     /// Stop a job, a leader or any other holder at its next renewal, and keep the lock busy
-    #[command(mut_arg("key", unless_all))]
-    Pause {
-        #[command(flatten)]
-        target: admin::Target,
-        #[command(flatten)]
-        all: All,
-        /// How long the pause lasts: at least the longest TTL, and at most 30d
-        #[arg(long = "for", value_name = "TIME", value_parser = crate::settings::duration)]
-        time: Duration,
-        /// Accept an unknown key, or a semaphore whose other permits are in use
-        #[arg(long)]
-        force: bool,
-    },
+    Pause(admin::PauseOptions),
     /// End a pause. The lock is free within the longest TTL
-    #[command(mut_arg("key", unless_all), mut_arg("yes", |yes| yes.help("Resume the keys of --all instead of only showing them")))]
-    Resume {
-        #[command(flatten)]
-        target: admin::Target,
-        #[command(flatten)]
-        all: All,
-        /// With --all, leave this key paused. Can be repeated
-        #[arg(
-            long,
-            value_name = "KEY",
-            conflicts_with = "key",
-            allow_hyphen_values = true
-        )]
-        except: Vec<String>,
-    },
+    Resume(admin::ResumeOptions),
     /// Clear a job's last-run record, so that the next call runs it again
     Rerun {
         #[command(flatten)]
@@ -156,8 +107,8 @@ fn execute() -> Result<(), Exit> {
         Command::List { start, .. } => start.as_deref(),
         Command::Inspect { key, .. } => Some(&**key),
         Command::Release { target, .. }
-        | Command::Pause { target, .. }
-        | Command::Resume { target, .. }
+        | Command::Pause(admin::PauseOptions { target, .. })
+        | Command::Resume(admin::ResumeOptions { target, .. })
         | Command::Rerun { target, .. }
         | Command::ClearResult(target) => Some(&*target.key),
         _ => None,
@@ -191,31 +142,8 @@ fn execute() -> Result<(), Exit> {
         Command::Release { target, permit } => {
             block_on(admin::release(&settings, &target, permit.map(usize::from)))
         }
-        Command::Pause {
-            target, all, time, ..
-        } if all.all => block_on(admin::pause_all(
-            &settings,
-            time,
-            all.limit.limit,
-            target.yes,
-        )),
-        Command::Pause {
-            target,
-            time,
-            force,
-            ..
-        } => block_on(admin::pause(&settings, &target, time, force)),
-        Command::Resume {
-            target,
-            all,
-            except,
-        } if all.all => block_on(admin::resume_all(
-            &settings,
-            &except,
-            all.limit.limit,
-            target.yes,
-        )),
-        Command::Resume { target, .. } => block_on(admin::resume(&settings, &target)),
+        Command::Pause(options) => block_on(admin::pause(&settings, &options)),
+        Command::Resume(options) => block_on(admin::resume(&settings, &options)),
         Command::Rerun {
             target,
             now: true,

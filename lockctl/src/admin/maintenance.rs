@@ -27,7 +27,7 @@ struct Maintenance {
     has_listed_all_nodes: bool,
 }
 
-pub(crate) async fn pause_all(
+pub(super) async fn pause_all(
     settings: &Settings,
     time: Duration,
     limit: u32,
@@ -47,7 +47,7 @@ pub(crate) async fn pause_all(
     let note = if excepts.is_empty() {
         ""
     } else {
-        "The keys in --except were already paused. If an earlier `pause --all` paused them, use that run's command instead.\n"
+        "Some keys were already paused, so the command below leaves them paused. If an earlier `pause --all` paused them, use that run's command instead.\n"
     };
     let flags = flags(settings, limit);
     let end =
@@ -63,7 +63,7 @@ pub(crate) async fn pause_all(
     Exit::unless(has_changed_all, OUTAGE)
 }
 
-pub(crate) async fn resume_all(
+pub(super) async fn resume_all(
     settings: &Settings,
     except: &[String],
     limit: u32,

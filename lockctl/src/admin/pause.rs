@@ -6,24 +6,76 @@ use lock_runtime::__private::{Escaped, HumanDuration};
 use lock_runtime::admin::{Inspection, LockStatus, Pause, RunOutcome};
 
 use super::change::{Change, nothing_done};
-use super::{Target, json};
+use super::maintenance::{pause_all, resume_all};
+use super::{Limit, Target, json};
 use crate::exit::{Exit, OUTAGE, warn};
 use crate::settings::Settings;
 
-pub(crate) async fn pause(
-    settings: &Settings,
-    target: &Target,
+#[derive(clap::Args)]
+#[command(mut_arg("key", unless_all))]
+pub(crate) struct PauseOptions {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    all: All,
+    /// How long the pause lasts: at least the longest TTL, and at most 30d
+    #[arg(long = "for", value_name = "TIME", value_parser = crate::settings::duration)]
     time: Duration,
+    /// Accept an unknown key, or a semaphore whose other permits are in use
+    #[arg(long)]
     force: bool,
-) -> Result<(), Exit> {
+}
+
+#[derive(clap::Args)]
+#[command(mut_arg("key", unless_all))]
+#[command(mut_arg("yes", |yes| yes.help("Resume the keys of --all instead of only showing them")))]
+pub(crate) struct ResumeOptions {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    all: All,
+    /// With --all, leave this key paused. Can be repeated
+    #[arg(
+        long,
+        value_name = "KEY",
+        conflicts_with = "key",
+        allow_hyphen_values = true
+    )]
+    except: Vec<String>,
+}
+
+#[derive(clap::Args)]
+struct All {
+    /// Instead of one key, take every job and leader that `list` shows
+    #[arg(long, conflicts_with_all = ["key", "json"])]
+    all: bool,
+    #[command(flatten)]
+    limit: Limit,
+}
+
+/// Makes the key optional beside `--all`.
+fn unless_all(key: clap::Arg) -> clap::Arg {
+    let key = key.required(false).required_unless_present("all");
+    key.default_value_if("all", "true", "")
+}
+
+pub(crate) async fn pause(settings: &Settings, options: &PauseOptions) -> Result<(), Exit> {
+    let PauseOptions { target, all, .. } = options;
+    if all.all {
+        return pause_all(settings, options.time, all.limit.limit, target.yes).await;
+    }
     let mut change = Change::in_redis(settings, target, "pause").await?;
-    let result = begin(&mut change, time, force).await;
+    let result = begin(&mut change, options.time, options.force).await;
     change.print(&result)?;
     result
 }
 
-/// This harms nothing, so it needs no `--yes`.
-pub(crate) async fn resume(settings: &Settings, target: &Target) -> Result<(), Exit> {
+/// Resuming one key harms nothing, so it needs no `--yes`.
+pub(crate) async fn resume(settings: &Settings, options: &ResumeOptions) -> Result<(), Exit> {
+    let ResumeOptions { target, all, .. } = options;
+    if all.all {
+        return resume_all(settings, &options.except, all.limit.limit, target.yes).await;
+    }
     let mut change = Change::in_redis(settings, target, "resume").await?;
     let result = end(&mut change).await;
     change.print(&result)?;
