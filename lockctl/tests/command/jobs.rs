@@ -108,10 +108,12 @@ fn the_guides_commands_show_pause_and_resume_a_job() {
     let guide = include_str!("../../../docs/guide/jobs.md");
     for (command, output) in [
         ("lockctl list", "1 failed run"),
-        ("lockctl pause", "cron:reports: paused for "),
+        ("lockctl pause", "cron:reports: paused for 2h"),
         ("lockctl resume", "resumed"),
     ] {
         let (answer, _) = site.assert(printed(guide, command), 0);
+        // The pause may have begun to run out.
+        let answer = answer.replace("paused for 1h 59m", "paused for 2h");
         assert!(answer.contains(output), "{answer}");
     }
 }

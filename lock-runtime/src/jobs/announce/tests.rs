@@ -104,6 +104,29 @@ async fn a_healthy_job_is_known_again_five_minutes_after_redis_has_lost_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_job_is_announced_once_in_five_minutes_and_not_all_at_once() {
+    const JOBS: usize = 200;
+    let site = Site::start(1);
+    let locks = site.manager();
+    for number in 0..JOBS {
+        let job = locks.lock(format!("job:{number}")).cron("0 3 * * *");
+        tokio::spawn(locks.repeat(move || job.clone().run(async |_| ())));
+    }
+    sleep(10 * MINUTE).await;
+
+    let mut by_minute = Vec::new();
+    for _ in 0..5 {
+        site.nodes[0].restart_empty();
+        sleep(MINUTE).await;
+        by_minute.push(locks.list("job", JOBS).await.unwrap().locks.len());
+    }
+    // An announcement at the very moment of a restart can be missed.
+    let total: usize = by_minute.iter().sum();
+    assert!(total.abs_diff(JOBS) < 10, "{by_minute:?}");
+    assert!(by_minute.iter().all(|it| *it < JOBS / 2), "{by_minute:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rarer_schedule_whose_window_is_done_is_not_overdue() {
     let site = Site::start(1);
     let old = site.deploy(|job| job.cron("0 * * * *"), Ok(()));

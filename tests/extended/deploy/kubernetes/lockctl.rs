@@ -97,7 +97,7 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
         ("LOCK_DATABASE lockctl rerun", "runs again"),
         ("invoices --yes", "runs again"),
         ("invoices --now", "within a minute"),
-        ("lockctl pause cron", "cron:invoices: paused for "),
+        ("lockctl pause cron", "cron:invoices: paused for 2h"),
         ("lockctl pause --all", "paused 1 of 1"),
         ("lockctl resume", "resumed"),
         ("inspect checkout", "stored result:"),
@@ -105,6 +105,8 @@ async fn every_command_of_the_runbook_works_in_its_pod() {
     ] {
         let line = *lines.iter().find(|it| it.contains(command)).expect(command);
         let output = exec(line, &rendered, &nodes);
+        // The pause may have begun to run out.
+        let output = output.replace("paused for 1h 59m", "paused for 2h");
         assert!(output.contains(expected), "{line}: {output}");
         lines.remove(line);
         if command == "LOCK_DATABASE lockctl rerun" {
