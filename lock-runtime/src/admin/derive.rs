@@ -38,16 +38,20 @@ impl Reading {
         let announced_due = self
             .first_overdue()
             .and_then(|it| it.checked_sub(overdue::CRON_MARGIN));
+        let announcement = self.announcement(&runs, ages.then_some(now));
+        // A key that has passed from a job to a leader still has the job's records.
+        let is_leader = announcement.iter().any(|it| it.schedule.is_none());
         Inspection {
             key,
-            is_job: has_record || has_runs || receipt == Some(ReceiptKind::JobRun),
+            is_job: !is_leader && (has_record || has_runs || receipt == Some(ReceiptKind::JobRun)),
             is_scheduled: self.first_overdue().is_some(),
             is_overdue: self.is_overdue(now),
             runs_since_success: self.runs_since_success(&runs, now),
             max_runs: if keeps_latest { 1 } else { MAX_RUNS },
-            announcement: self.announcement(&runs, ages.then_some(now)),
+            announcement,
             next_due: last_run
                 .as_ref()
+                .filter(|_| !is_leader)
                 .and_then(|it| announced_due.max(Some(it.next_due?))),
             last_run,
             runs,

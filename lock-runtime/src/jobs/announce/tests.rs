@@ -229,17 +229,19 @@ async fn a_deleted_leader_keeps_its_row_for_a_day_unless_it_was_short_lived() {
 #[tokio::test(start_paused = true)]
 async fn a_key_can_pass_from_a_job_to_a_leader_and_back() {
     let site = Site::start(1);
-    let replica = site.deploy(|job| job.every(HOUR), Err(()));
+    let replica = site.deploy(|job| job.cron("0 * * * *"), Ok(()));
     sleep(MINUTE).await;
     replica.abort();
 
     let leader = site.lead();
-    sleep(HOUR).await;
+    sleep(2 * HOUR).await;
     let lock = site.job().await;
     assert!(lock.is_leader() && !lock.is_job, "{lock}");
+    assert!(!lock.to_string().contains("no success recorded"), "{lock}");
     leader.abort();
 
-    let cron_job = site.manager().lock("job").wait(HOUR).tick(1);
+    let tick = site.clock.now();
+    let cron_job = site.manager().lock("job").wait(HOUR).tick(tick);
     cron_job.run(async |_| ()).await.unwrap();
     sleep(MINUTE).await;
     assert!(!site.job().await.is_leader());
