@@ -105,6 +105,9 @@ impl Maintenance {
             return Err(Exit::new(USAGE, message));
         }
         let listing = locks.list("", limit as usize).await?;
+        for node in &listing.failed_nodes {
+            warn(&format!("not searched: {node}"));
+        }
         if listing.is_truncated {
             return Err(nothing_done(&format!(
                 "the list ends at --limit {limit}, so raise it"

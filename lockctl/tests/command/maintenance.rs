@@ -141,6 +141,8 @@ async fn all_jobs_resume_although_a_node_is_down() {
 fn resuming_fails_while_a_node_may_still_have_pauses() {
     let site = Site::start(3);
     site.assert("lockctl resume --all --yes", 0);
-    site.fleet.servers()[0].kill();
-    site.assert("lockctl resume --all --yes", 69);
+    let server = &site.fleet.servers()[0];
+    server.kill();
+    let (_, error) = site.assert("lockctl resume --all --yes", 69);
+    assert!(error.contains(&server.port().to_string()), "{error}");
 }
