@@ -96,10 +96,10 @@ async fn after_a_release_most_attempts_need_only_one_request() {
         waits.shutdown().await;
         drop(winner);
     }
-    // The winner sends four. On a busy machine, further attempts add some to most rounds. If each process asked all nodes,
-    // even the best round would have 28.
-    let best = requests_to_other_nodes.iter().min().expect("a round");
-    assert!(*best <= WAITERS, "{requests_to_other_nodes:?}");
+    requests_to_other_nodes.sort_unstable();
+    // The winner sends four. On a busy machine, a second attempt may send some more.
+    let median = requests_to_other_nodes[7];
+    assert!(median <= WAITERS, "{requests_to_other_nodes:?}");
     fleet.assert_no_waiters().await;
 }
 
