@@ -19,7 +19,7 @@ pub struct Inspection {
     pub nodes: Vec<NodeInspection>,
     /// The last successful run, if the key belongs to a job.
     pub last_run: Option<LastRun>,
-    /// Whether the key belongs to a job that has been scheduled or has run, even if its last run was cleared. A leader is no job.
+    /// Whether the key belongs to a job that has been scheduled or has run, even if its last run was cleared. It is `false` for a leader.
     pub is_job: bool,
     /// Whether [`repeat`](crate::LockManager::repeat) has scheduled the job.
     pub is_scheduled: bool,

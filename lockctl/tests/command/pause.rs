@@ -107,7 +107,7 @@ fn a_shorter_pause_changes_nothing() {
         server.command::<()>(&["PEXPIRE", "shop:k", "60000"]);
     }
     let (answer, _) = site.assert("lockctl pause k --for 2h --yes", 0);
-    let left = ["k: paused for 2h", "k: paused for 1h 5"];
+    let left = ["k: paused for 2h", "k: paused for 1h 59m"];
     assert!(left.iter().any(|it| answer.contains(it)), "{answer}");
 }
 
